@@ -1,5 +1,5 @@
-//! Embeds the console's page: the folder that `DUNLIN_CONSOLE_DIR` names, or what npm builds from
-//! `console/`. Without either, a page that says how to get it.
+//! Build script that embeds the web console, from `DUNLIN_CONSOLE_DIR` or from an npm build of
+//! `console/`. If neither is available, it embeds a page with build instructions.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -11,10 +11,10 @@ use std::process::{Command, ExitCode, Stdio};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-/// Files by their paths below a folder, sorted.
+/// File contents, sorted by relative path.
 type Files = Vec<(String, Vec<u8>)>;
 
-/// What lies in `console/` and doesn't go into the page.
+/// Entries of `console/` that are not build inputs.
 const NO_SOURCES: [&str; 6] =
     ["node_modules", "tests", "dist", "test-results", "playwright-report", "src/api/schema.d.ts"];
 
@@ -22,7 +22,7 @@ fn main() -> ExitCode {
     match embed() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("the console can't be embedded: {error}");
+            eprintln!("cannot embed the console: {error}");
             ExitCode::FAILURE
         }
     }
@@ -50,11 +50,11 @@ fn embed() -> io::Result<()> {
     fs::write(out.join("page.rs"), format!("&[\n{table}]\n"))
 }
 
-/// A page that was built elsewhere.
+/// Reads a prebuilt console.
 fn finished(folder: &Path) -> io::Result<Files> {
     if !folder.is_absolute() || !folder.join("index.html").is_file() {
         return Err(io::Error::other(format!(
-            "DUNLIN_CONSOLE_DIR is {folder:?}: give the absolute path of a folder with index.html"
+            "DUNLIN_CONSOLE_DIR is {folder:?}: it must be an absolute path to a directory with index.html"
         )));
     }
     watch(folder);
@@ -87,8 +87,9 @@ fn missing(error: &io::Error) -> io::Result<Files> {
     // The Makefile sets it to Node.js's version, so `make` tries again after an installation.
     variable("DUNLIN_NODE");
     tell(&format!(
-        "warning=this broker has no console: {error}. It needs Node.js 20.19 or newer and npm's \
-         registry, or a finished page in DUNLIN_CONSOLE_DIR. To try again, touch broker/build.rs"
+        "warning=this broker has no console: {error}. Building it requires Node.js 20.19 or newer \
+         and the npm registry, or a prebuilt console in DUNLIN_CONSOLE_DIR. To retry, touch \
+         broker/build.rs"
     ));
     let page = Path::new("src/console/missing.html");
     watch(page);
@@ -102,7 +103,7 @@ fn target_folder(out: &Path) -> Option<&Path> {
     if is_triple { above.parent() } else { Some(above) }
 }
 
-/// Takes a step, unless its last success was with the same input.
+/// Runs `step`, unless its last successful run had the same input.
 fn once(note: &Path, input: &impl Hash, step: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let digest = digest(input);
     if fs::read_to_string(note).is_ok_and(|noted| noted == digest) {
@@ -115,16 +116,16 @@ fn once(note: &Path, input: &impl Hash, step: impl FnOnce() -> io::Result<()>) -
 
 fn npm(command: &mut Command, folder: &Path) -> io::Result<()> {
     let output = command.current_dir(folder).env("NO_COLOR", "1").stdin(Stdio::null()).output();
-    let output = output.map_err(|error| io::Error::other(format!("npm can't be run: {error}")))?;
+    let output = output.map_err(|error| io::Error::other(format!("cannot run npm: {error}")))?;
     if output.status.success() {
         return Ok(());
     }
     let log = folder.with_file_name("npm.log");
     fs::write(&log, [output.stdout, output.stderr].concat())?;
-    Err(io::Error::other(format!("npm has failed, and {} says why", log.display())))
+    Err(io::Error::other(format!("npm failed; see {}", log.display())))
 }
 
-/// Makes the folder hold these files, and the packages that it has.
+/// Replaces the directory's contents with `files`, keeping installed packages.
 fn replace(folder: &Path, files: &Files) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     for (path, _) in read(folder, "", &["node_modules"])? {

@@ -1,15 +1,15 @@
-//! The command line.
+//! Command-line arguments.
 
 use std::path::{Path, PathBuf};
 
 use broker_admin_api::AdminRole;
 use clap::{Args as ClapArgs, Parser, Subcommand};
 
-/// What the program was called with.
+/// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(
     name = "mqtt-broker",
-    about = "Dunlin's MQTT broker: MQTT 3.1, 3.1.1 and 5.0 over TLS, alone or in a cluster.",
+    about = "Dunlin's MQTT broker: MQTT 3.1, 3.1.1 and 5.0 over TLS, stand-alone or clustered.",
     after_help = AFTER_HELP,
     disable_version_flag = true,
     arg_required_else_help = true
@@ -18,57 +18,57 @@ pub struct Args {
     /// Print the version.
     #[arg(long, short = 'V')]
     pub version: bool,
-    /// As Mosquitto is started.
+    /// Mosquitto-compatible options.
     #[command(flatten)]
     pub mosquitto: MosquittoArgs,
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Option<Command>,
 }
 
 const AFTER_HELP: &str = "\
-Start with the operator: it writes the configuration, issues the certificates and founds the cluster.
+Start with the operator: it writes the configuration, issues certificates and bootstraps the cluster.
   On Kubernetes:     kubectl apply -f examples/quickstart/
-  Without:           mqtt-operator local up -f examples/quickstart/
+  Locally:           mqtt-operator local up -f examples/quickstart/
 
-In place of Mosquitto:
-  mqtt-broker -c /etc/mosquitto/mosquitto.conf     runs alone, with its password and ACL files
-  mqtt-broker -p 1883                              for this machine only, open to everybody
-  mqtt-broker -c mosquitto.conf --test-config      says what is wrong with it, and ends
-  mqtt-broker import-mosquitto mosquitto.conf      prints the broker's own configuration
+As a Mosquitto replacement:
+  mqtt-broker -c /etc/mosquitto/mosquitto.conf     run stand-alone, with password and ACL files
+  mqtt-broker -p 1883                              listen on loopback, without authentication
+  mqtt-broker -c mosquitto.conf --test-config      validate the configuration and exit
+  mqtt-broker import-mosquitto mosquitto.conf      print the equivalent broker.toml
 
-A member of a cluster opens its MQTT listeners once the cluster is there: POST /v1/cluster/bootstrap \
-on its admin API makes it a cluster of one. Until then /healthz answers 200 and /readyz says what is \
-missing. A broker whose configuration has no [cluster] stands alone and opens them at once.
+A cluster member opens its MQTT listeners once the cluster exists: POST /v1/cluster/bootstrap \
+on its admin API creates a single-node cluster. Until then /healthz returns 200 and /readyz reports \
+what is missing. Without [cluster], the broker is stand-alone and opens them immediately.
 
-Signals: TERM and INT stop it (clients are told to go, 0x8B); HUP reads certificates, password and ACL \
-files again, and opens the log file anew; USR1 and USR2 tell in the log what is kept, and how many \
-subscriptions there are.
+Signals: TERM and INT stop the broker (clients are disconnected with 0x8B); HUP reloads certificates, \
+password and ACL files, and reopens the log file; USR1 logs the persistence status, and USR2 the \
+subscription count.
 Variables: DUNLIN_DATA_DIR, DUNLIN_WORKERS, DUNLIN_LOG_FORMAT and DUNLIN_LOG_LEVEL override the file; \
-RUST_LOG overrides what is logged, by module: a library's events only where it is named, as in \
-RUST_LOG=info,openraft=debug. DUNLIN_METRICS_ADDRESS=127.0.0.1:9090 has a broker that \
-stands alone serve /metrics, /healthz and /readyz there, a mosquitto.conf or not. \
+RUST_LOG sets log levels by module, and libraries log only if listed, as in \
+RUST_LOG=info,openraft=debug. DUNLIN_METRICS_ADDRESS=127.0.0.1:9090 makes a stand-alone broker \
+serve /metrics, /healthz and /readyz there, even with a mosquitto.conf. \
 DUNLIN_CONSOLE_LISTEN=127.0.0.1:8080 does the same for the console.";
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run the broker until it is told to stop.
+    /// Run the broker.
     Run(RunArgs),
-    /// Say what is wrong with a configuration file, and do nothing else.
+    /// Validate a configuration file and exit.
     Check(CheckArgs),
-    /// Print the broker's own configuration for a mosquitto.conf, and tell what will differ.
+    /// Convert a mosquitto.conf to broker.toml and report differences in behaviour.
     ImportMosquitto(ImportArgs),
-    /// Print a user's line for a password file, for clients that prove their password by
-    /// SCRAM-SHA-256; the password is the first line of standard input.
+    /// Print a password file entry for SCRAM-SHA-256 authentication; reads the password from the
+    /// first line of standard input.
     ScramPassword(ScramArgs),
-    /// Print a link that logs in to the console of a running stand-alone broker, once.
+    /// Print a one-time console login link for a running stand-alone broker.
     ConsoleLink(LinkArgs),
     /// Print the OpenAPI document of the admin API.
     Openapi,
 }
 
-/// How Mosquitto is started.
+/// Mosquitto-compatible options.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct MosquittoArgs {
     /// Run as Mosquitto would with this mosquitto.conf.
@@ -80,8 +80,7 @@ pub struct MosquittoArgs {
         value_name = "FILE"
     )]
     pub conf: Option<PathBuf>,
-    /// Run for this machine alone, on this port; with -c: where the file has no listener. Several open
-    /// several.
+    /// Listen on this loopback port; with -c, only if the file has no listener. Repeatable.
     #[arg(
         long = "port",
         short = 'p',
@@ -92,26 +91,26 @@ pub struct MosquittoArgs {
     /// Log everything.
     #[arg(long, short = 'v', overrides_with = "verbose")]
     pub verbose: bool,
-    /// Log nothing, whatever the file says. Why the broker does not start is printed all the same.
+    /// Disable logging, overriding the file. Start-up errors are still printed.
     #[arg(long, short = 'q', overrides_with = "quiet")]
     pub quiet: bool,
-    /// Go on in the background. The command ends once the broker listens, or has failed.
+    /// Run in the background. Returns once the broker is listening or has failed.
     #[arg(long, short = 'd', overrides_with = "daemon")]
     pub daemon: bool,
-    /// Say what is wrong with the configuration, and do nothing else.
+    /// Validate the configuration and exit.
     #[arg(long, overrides_with = "test_config")]
     pub test_config: bool,
 }
 
 impl MosquittoArgs {
-    /// Whether the program is started as Mosquitto is.
+    /// Whether the broker was started with Mosquitto-compatible options.
     pub fn is_given(&self) -> bool {
         let Self { conf, ports, verbose, quiet, daemon, test_config } = self;
         let is_switched = *verbose || *quiet || *daemon || *test_config;
         conf.is_some() || !ports.is_empty() || is_switched
     }
 
-    /// What messages call the configuration.
+    /// The configuration's name in messages.
     pub fn file(&self) -> &Path {
         self.conf.as_deref().unwrap_or_else(|| Path::new("-p"))
     }
@@ -123,14 +122,13 @@ pub struct RunArgs {
     /// The configuration, for example /etc/dunlin/broker.toml.
     #[arg(long, value_name = "FILE", env = "DUNLIN_CONFIG")]
     pub config: Option<PathBuf>,
-    /// As Mosquitto is started, in place of --config.
+    /// Mosquitto-compatible options, instead of --config.
     #[command(flatten)]
     pub mosquitto: MosquittoArgs,
-    /// This broker's name, as in its peer certificate, for example fleet-0; a broker that stands
-    /// alone needs none.
+    /// The broker name in the peer certificate, for example fleet-0; optional when stand-alone.
     #[arg(long, value_name = "NAME", env = "DUNLIN_NAME")]
     pub name: Option<String>,
-    /// Stop, as TERM does, when standard input closes: for a parent that must not leave the broker behind.
+    /// Shut down, as on TERM, when standard input closes, so the broker exits with its parent.
     #[arg(long, conflicts_with = "daemon")]
     pub exit_when_stdin_closes: bool,
 }
@@ -138,7 +136,7 @@ pub struct RunArgs {
 /// `mqtt-broker check`.
 #[derive(Debug, ClapArgs)]
 pub struct CheckArgs {
-    /// The configuration.
+    /// The configuration file.
     #[arg(long, value_name = "FILE")]
     pub config: PathBuf,
 }
@@ -154,7 +152,7 @@ pub struct ImportArgs {
 /// `mqtt-broker scram-password`.
 #[derive(Debug, ClapArgs)]
 pub struct ScramArgs {
-    /// The user's name.
+    /// The username.
     #[arg(value_name = "USER")]
     pub username: String,
 }
@@ -171,7 +169,7 @@ pub struct LinkArgs {
     /// The broker's admin.sock, in place of a configuration.
     #[arg(long, value_name = "FILE", conflicts_with = "conf")]
     pub socket: Option<PathBuf>,
-    /// The role of whoever opens the link: viewer, operator or administrator (the default).
+    /// The role that the link grants: viewer, operator or administrator (the default).
     #[arg(long, value_name = "ROLE")]
     pub role: Option<AdminRole>,
 }

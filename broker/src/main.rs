@@ -1,4 +1,4 @@
-//! `mqtt-broker`: reads the command line and does what it says.
+//! Entry point of `mqtt-broker`: parses the command line and runs the command.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -10,12 +10,13 @@ use broker::{run, shutdown};
 use broker_process::telemetry::{self, Chain};
 use clap::Parser as _;
 
-/// Less memory and time for many small, long-lived pieces than the system's (docs/develop/performance.md).
+/// Uses less memory and CPU than the system allocator for many small, long-lived allocations
+/// (docs/develop/performance.md).
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The version that the broker reports. An image sets `DUNLIN_VERSION` to its tag, so another tag needs
-/// no other build. Without it, the same variable at build time counts, and then `Cargo.toml`.
+/// The reported version. Images set `DUNLIN_VERSION` to their tag, so retagging needs no rebuild.
+/// Falls back to that variable at build time, then to `Cargo.toml`.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
     let of_image = std::env::var("DUNLIN_VERSION").ok();
     let named = [of_image.as_deref(), option_env!("DUNLIN_VERSION")];
@@ -23,8 +24,8 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     named.unwrap_or(env!("CARGO_PKG_VERSION")).to_owned()
 });
 
-/// What Mosquitto ends with where its command line or its configuration is wrong; service managers and
-/// scripts know it.
+/// Mosquitto's exit code for invalid arguments or configuration; service managers and scripts rely
+/// on it.
 const MOSQUITTO_INVALID: u8 = 3;
 
 fn main() -> ExitCode {
@@ -37,7 +38,7 @@ fn main() -> ExitCode {
     let result = match args.command {
         _ if args.version => print(&format!("mqtt-broker {}", *VERSION)),
         Some(_) if args.mosquitto.is_given() => Err(anyhow::anyhow!(
-            "-c, -p, -v, -q, -d and --test-config stand alone, or after run; not before a command"
+            "-c, -p, -v, -q, -d and --test-config must follow run, or be used without a command"
         )),
         Some(Command::Run(args)) => run(&args),
         Some(Command::Check(args)) => check(&args),
@@ -48,7 +49,7 @@ fn main() -> ExitCode {
         None if args.mosquitto.is_given() => {
             run(&RunArgs { mosquitto: args.mosquitto, ..RunArgs::default() })
         }
-        None => Err(anyhow::anyhow!("say what to do: run, check or --version; --help explains")),
+        None => Err(anyhow::anyhow!("specify run, check or --version; see --help")),
     };
     match result {
         Ok(()) => {
@@ -69,7 +70,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Help, or what is wrong with the command line.
+/// Prints help or a usage error.
 fn usage(error: &clap::Error) -> ExitCode {
     let _ = error.print();
     let program = std::env::args_os().next().map(PathBuf::from);

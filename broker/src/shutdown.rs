@@ -1,4 +1,4 @@
-//! Signals: when to stop, when to read files again, and what else a person asks for.
+//! Unix signal handling: shutdown, reload, USR1 and USR2.
 
 use std::io::{self, Read as _};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,10 +7,10 @@ use std::sync::{Arc, LazyLock};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 
-/// Told when standard input has closed, once somebody listens to that.
+/// Notified when standard input closes, if it is monitored.
 static STDIN_CLOSED: Notify = Notify::const_new();
 
-/// The handler of HUP sets it. Tokio's notice may come later, because any runtime's thread can carry it.
+/// Set by the HUP handler. Tokio's notification may lag, since any runtime thread can deliver it.
 static IS_RELOAD_DUE: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Whether a HUP has arrived that [`Signals::next`] has not returned yet.
@@ -18,10 +18,10 @@ pub(crate) fn is_reload_due() -> bool {
     IS_RELOAD_DUE.load(Ordering::SeqCst)
 }
 
-/// From now on the end of standard input asks to stop, as TERM does: a parent that dies, in whatever way, closes the pipe.
+/// Treats EOF on standard input like TERM. The pipe closes however the parent exits.
 ///
 /// # Errors
-/// The system gives no thread.
+/// The thread cannot be spawned.
 pub fn stop_when_stdin_closes() -> io::Result<()> {
     let wait = || {
         let mut unread = [0; 64];
@@ -31,16 +31,16 @@ pub fn stop_when_stdin_closes() -> io::Result<()> {
     std::thread::Builder::new().name("stdin".to_owned()).spawn(wait).map(drop)
 }
 
-/// What a signal asks for.
+/// The action that a signal requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
-    /// TERM or INT: end the process in order.
+    /// TERM or INT: shut down gracefully.
     Stop,
-    /// HUP: read the files again that are read at the start, and open the log file anew.
+    /// HUP: reload files and reopen the log file.
     Reload,
-    /// USR1: keep on the disk what is to be kept.
+    /// USR1: save persistent state.
     Save,
-    /// USR2: tell who has subscribed.
+    /// USR2: report subscriptions.
     Tell,
 }
 
@@ -54,10 +54,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Takes the signals over; from now on they end the process no more by themselves.
+    /// Installs the signal handlers, replacing the default of terminating the process.
     ///
     /// # Errors
-    /// The system refuses.
+    /// A handler cannot be installed.
     pub fn listen() -> io::Result<Self> {
         // Handlers run in this order, so a notice follows each setting of the flag and clears it.
         signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::clone(&IS_RELOAD_DUE))?;
@@ -71,7 +71,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next one. Cancel-safe.
+    /// Waits for the next signal. Cancel-safe.
     pub async fn next(&mut self) -> Request {
         let [save, tell] = &mut self.user;
         tokio::select! {
@@ -87,7 +87,7 @@ impl Signals {
         }
     }
 
-    /// Waits until the process is to end; the others stay for [`Signals::next`]. Cancel-safe.
+    /// Waits for a stop signal, leaving others for [`Signals::next`]. Cancel-safe.
     pub async fn stop(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}

@@ -1,5 +1,5 @@
-//! The broker over real sockets and disks, mostly as a process. All these tests are one program,
-//! so the broker is linked once.
+//! Broker integration tests with real sockets and disks, mostly against a process. They form one
+//! binary, so the broker is linked once.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 mod bridges;

@@ -1,4 +1,4 @@
-//! Manifests for the tests, the drill and the benchmark of backups.
+//! Manifests for the backup tests, the restore drill and the backup benchmark.
 
 use serde_json::{Value, json};
 

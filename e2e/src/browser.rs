@@ -1,4 +1,4 @@
-//! The requests of the console's page, without a browser.
+//! Sends the console's HTTP requests without a browser.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! Many idle clients that connect again whenever their connection ends.
+//! Many idle clients that reconnect whenever they are disconnected.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

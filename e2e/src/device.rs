@@ -1,4 +1,5 @@
-//! A device: one MQTT 5.0 client (rumqttc) that is driven step by step, so that a test knows which packet answered which.
+//! A test device: an MQTT 5.0 client (rumqttc), driven step by step so that a test can match
+//! responses to requests.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Two clients that exchange numbered messages of QoS 2 over connections that break at any moment.
+//! Two clients that exchange numbered QoS 2 messages over connections that may break at any moment.
 //!
-//! Both keep their half of the session between connections, so a duplicate is the broker's fault.
-//! Other client libraries may forget their half when a connection breaks.
+//! Both keep their session state between connections, so a duplicate is the broker's fault. Other
+//! client libraries may discard that state when a connection breaks.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};

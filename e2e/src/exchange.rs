@@ -1,4 +1,4 @@
-//! Messages of QoS 2 from a pump to the control room. Each arrives once, whatever becomes of the brokers.
+//! Background QoS 2 traffic that must be delivered exactly once while brokers are disrupted.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What the tests of the whole product share: MQTT over TLS with a client that others wrote, programs run as a person would
-//! run them, scenarios and their report.
+//! Shared code for end-to-end tests: a third-party MQTT client over TLS, command execution, and
+//! scenarios with their report.
 #![expect(clippy::print_stdout, reason = "the report of a test run goes to standard output")]
 
 pub mod archives;

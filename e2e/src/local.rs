@@ -1,4 +1,4 @@
-//! `mqtt-operator local up` as a child process, in a folder of its own.
+//! `mqtt-operator local up` as a child process, in a directory of its own.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -16,17 +16,17 @@ use crate::program::{eventually, run};
 pub struct LocalUp {
     operator: PathBuf,
     process: Process,
-    /// The manifests' folder.
+    /// The manifest directory.
     pub manifests: PathBuf,
-    /// The state's folder.
+    /// The state directory.
     pub state: PathBuf,
 }
 
 impl LocalUp {
-    /// Starts it; both folders may be new or those of an earlier run. What it prints goes to `<state>.out`.
+    /// Starts the operator, with new or existing directories. Its output goes to `<state>.out`.
     ///
     /// # Errors
-    /// The program could not be started.
+    /// The binary could not be started.
     pub fn start(operator: &Path, manifests: &Path, state: &Path) -> Result<Self> {
         Self::start_with(operator, manifests, state, &[])
     }

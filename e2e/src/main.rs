@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Tests of the whole product, and its benchmarks.
+/// End-to-end tests and benchmarks.
 #[derive(Parser)]
 #[command(version)]
 struct Args {
@@ -14,11 +14,13 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// The scenarios on a kind cluster that e2e/kind.sh made.
+    /// Runs the scenarios on a kind cluster created by e2e/kind.sh.
     Kind(e2e::kind::KindArgs),
-    /// The operator's figures, on loopback: start, edits, revocations, many users. Those of the broker: mqtt-bench compare.
+    /// Benchmarks the operator on loopback: start-up, edits, revocations, many users. For the
+    /// broker, use mqtt-bench compare.
     Bench(e2e::bench::BenchArgs),
-    /// Real brokers under faults that a seed draws, with clients that lose nothing; a checker reads what they saw.
+    /// Runs real brokers under seeded faults, and checks the clients' history against the delivery
+    /// guarantees.
     Chaos(e2e::chaos::ChaosArgs),
 }
 

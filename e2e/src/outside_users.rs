@@ -1,4 +1,4 @@
-//! A cluster with a source of identity and with dynamic security, for the tests of both platforms.
+//! A cluster with an identity provider and dynamic security, for Kubernetes and local mode tests.
 
 use anyhow::{Result, ensure};
 use rumqttc::v5::mqttbytes::v5::PubAckReason;
@@ -14,7 +14,7 @@ const TOKEN: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.\
     eyJzdWIiOiJhZGEiLCJncm91cHMiOlsiUGxhbnQgT3BlcmF0b3JzIl0sImV4cCI6NDEwMjQ0NDgwMH0.\
     nMgwM_luloJSxAwQrpZoSwdfjbafb825wsbc8x6bMk8";
 
-/// The cluster `fleet` with one broker, and the rights of the group `Plant Operators`.
+/// The cluster `fleet` with one broker, and the ACLs of the group `Plant Operators`.
 #[must_use]
 pub fn manifests(version: &str) -> Value {
     let operators = json!([{"group": "Plant Operators"}]);
@@ -38,10 +38,10 @@ pub fn secret(key: &str) -> Value {
         "metadata": {"name": "signing", "labels": {"mqtt.dunlin.io/watch": "true"}}})
 }
 
-/// Logs in by a token, and checks the rights of its group.
+/// Logs in with a token, and checks the permissions of its group.
 ///
 /// # Errors
-/// The broker refused the token, or gave it other rights.
+/// The broker rejected the token, or granted the wrong permissions.
 pub async fn operator(port: u16) -> Result<Device> {
     let who = Identity { client_id: "ada", login: Some(("ada", TOKEN)), session_expiry_seconds: 0 };
     let mut device = Device::connect(port, who).await?;

@@ -1,4 +1,4 @@
-//! Runs programs as a person would, with what they printed in the error when they fail.
+//! Runs external commands, and includes their output in the error when they fail.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,5 +1,6 @@
-//! Scenarios run on one cluster, one after the other in each thread. The first failure prints what a person would look at, while it is still there,
-//! and what follows is skipped. The report ends with the line "N passed, N failed".
+//! The scenario runner. Scenarios share one cluster and run sequentially in each thread. The first
+//! failure prints diagnostics immediately, and the remaining scenarios are skipped. The report ends
+//! with the line "N passed, N failed".
 
 use std::fmt;
 use std::future::Future;

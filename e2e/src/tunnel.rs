@@ -1,5 +1,5 @@
-//! A TLS tunnel on loopback: a client that speaks plain MQTT connects to it, it speaks TLS to the broker. So an independent
-//! client needs no TLS stack of its own, and the test decides which certificates are shown and trusted.
+//! A loopback tunnel from plaintext MQTT to a broker's TLS listener. A third-party client then
+//! needs no TLS stack, and the test controls which certificates are presented and trusted.
 
 use std::net::SocketAddr;
 

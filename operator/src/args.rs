@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments of `mqtt-operator`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 
 use crate::telemetry::LogFormat;
 
-/// What the program was called with.
+/// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(
     name = "mqtt-operator",
@@ -18,29 +18,28 @@ use crate::telemetry::LogFormat;
     arg_required_else_help = true
 )]
 pub struct Args {
-    /// What is logged to standard error: a level (error, warn, info, debug, trace), also by module.
+    /// Log level for standard error (error, warn, info, debug, trace), optionally per module.
     #[arg(long, value_name = "LEVEL", env = "DUNLIN_LOG", global = true)]
     pub log: Option<String>,
-    /// How a log line looks.
+    /// The log format.
     #[arg(long, value_name = "FORMAT", env = "DUNLIN_LOG_FORMAT", global = true)]
     pub log_format: Option<LogFormat>,
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-const AFTER_HELP: &str = "\
-First steps, without Kubernetes:
-  mqtt-operator local up -f examples/quickstart/   three brokers on this machine, until Ctrl-C
-  mqtt-operator local get                          from another terminal: the objects and their status
-  mqtt-operator local status --wait 60s            ends with 0 as soon as everything is Ready
+const AFTER_HELP: &str = "Getting started without Kubernetes:
+  mqtt-operator local up -f examples/quickstart/   run three local brokers until Ctrl-C
+  mqtt-operator local get                          list objects and their status (in another terminal)
+  mqtt-operator local status --wait 60s            exit with 0 as soon as everything is Ready
 
 On Kubernetes the chart in charts/mqtt-operator runs `mqtt-operator run`; the manifests are the same.";
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run on Kubernetes: watch MqttClusters and the resources that name them, and keep them true.
+    /// Run on Kubernetes and reconcile MqttClusters and related resources.
     Run(RunArgs),
     /// Run the same manifests on this machine, without Kubernetes.
     #[command(subcommand, after_help = local_help())]
@@ -49,9 +48,9 @@ pub enum Command {
     Plan(crate::plan::PlanArgs),
     /// Inspect and operate the clusters of `local up`, with the commands of `kubectl mqtt`.
     Ctl(crate::ctl::CtlArgs),
-    /// Turn Mosquitto's files or policies of AWS IoT Core into manifests and a report of the differences.
+    /// Convert Mosquitto files or AWS IoT Core policies to manifests, and report the differences.
     Import(crate::migrate::ImportArgs),
-    /// Turn manifests and a backup into Mosquitto's files.
+    /// Convert manifests and a backup to Mosquitto files.
     Export(crate::migrate::ExportArgs),
     /// Print the CustomResourceDefinitions, for `kubectl apply --server-side -f -`.
     Crds,
@@ -62,10 +61,10 @@ pub enum Command {
 
 fn local_help() -> String {
     format!(
-        "\
-`local up` reads {}, Secret and ConfigMap from the *.yaml, *.yml and *.json of a folder, starts the brokers as \
-child processes on loopback, and keeps watching the folder: save a file, and the change is enforced. Everything it makes (keys, \
-passwords, data, logs, the objects' status) is below the state folder, by default ./.dunlin; start again and it goes on from there.",
+        "`local up` reads {}, Secret and ConfigMap objects from *.yaml, *.yml and *.json files, \
+         starts the brokers as child processes on loopback, and applies changes whenever you save \
+         a file. Keys, passwords, data, logs and object statuses are stored in the state \
+         directory (./.dunlin by default) and reused on the next start.",
         operator_api::kinds::names()
     )
 }
@@ -73,37 +72,37 @@ passwords, data, logs, the objects' status) is below the state folder, by defaul
 /// `mqtt-operator run`.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct RunArgs {
-    /// Where /healthz, /readyz and /metrics are served; `[::]` stands for IPv4 too.
+    /// Listen address for /healthz, /readyz and /metrics; `[::]` includes IPv4.
     #[arg(long, value_name = "ADDRESS", default_value = "[::]:8080")]
     pub http_listen: SocketAddr,
-    /// How many objects of a kind are reconciled at the same time.
+    /// Maximum concurrent reconciles per kind.
     #[arg(long, value_name = "COUNT", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub concurrency: u16,
-    /// How many clusters may restart brokers at the same time. Repairs and reverts don't count.
+    /// Maximum number of concurrent rolling updates, excluding repairs and rollbacks.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrent_rollouts: u16,
-    /// A namespace to look after; may be given several times. Default: all of them.
+    /// A namespace to watch. May be repeated. Default: all namespaces.
     #[arg(long = "watch-namespace", value_name = "NAMESPACE")]
     pub watch_namespaces: Vec<String>,
-    /// A label for the PodMonitors, PrometheusRules and dashboards of all clusters; may be given several times.
+    /// A label to add to all PodMonitors, PrometheusRules and dashboards. May be repeated.
     #[arg(long = "monitoring-label", value_name = "KEY=VALUE", value_parser = operator_core::monitoring::parse_label)]
     pub monitoring_labels: Vec<(String, String)>,
-    /// The only namespace whose Prometheus may reach the brokers' metrics. Default: any.
+    /// Allow Prometheus to scrape the brokers only from this namespace. Default: any.
     #[arg(long, value_name = "NAMESPACE")]
     pub prometheus_namespace: Option<String>,
-    /// The address of your copy of docs/reference/alerts.md, which alerts link to.
+    /// The URL of your copy of docs/reference/alerts.md, which alerts link to.
     #[arg(long, value_name = "URL")]
     pub runbook_url: Option<String>,
     /// Sign personal certificates for the admin API, with the roles that RBAC grants.
     #[arg(long, env = "DUNLIN_PERSONAL_CERTIFICATES")]
     pub personal_certificates: bool,
-    /// Name no user or group for brokers and Jobs, because Kubernetes assigns them, as OpenShift does.
+    /// Let the platform assign user and group IDs to brokers and Jobs, as OpenShift does.
     #[arg(long, env = "DUNLIN_ASSIGNED_USERS")]
     pub assigned_users: bool,
-    /// This process's name among the candidates for leadership.
+    /// This process's identity in leader election.
     #[arg(long, value_name = "NAME", env = "POD_NAME", default_value = "mqtt-operator")]
     pub identity: String,
-    /// The namespace that the operator runs in; its Lease is there.
+    /// The operator's own namespace, which contains its Lease.
     #[arg(long, value_name = "NAMESPACE", env = "POD_NAMESPACE", default_value = "default")]
     pub namespace: String,
 }
@@ -115,16 +114,16 @@ pub enum LocalCommand {
     Up(UpArgs),
     /// Print objects with their status, as kubectl get does.
     Get(GetArgs),
-    /// Say whether everything is Ready, and what is missing otherwise.
+    /// Check whether all objects are Ready, and list those that are not.
     Status(StatusArgs),
-    /// Stop what `local up` runs; data, keys and passwords stay.
+    /// Stop `local up` and its brokers. Data, keys and passwords are kept.
     Down(DownArgs),
 }
 
-/// The folder that holds all that `local up` makes.
+/// The location of the state directory of `local up`.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct StateArgs {
-    /// The state folder.
+    /// The state directory.
     #[arg(long, value_name = "DIR", default_value = ".dunlin", env = "DUNLIN_STATE")]
     pub state: PathBuf,
 }
@@ -135,20 +134,20 @@ pub struct UpArgs {
     /// A manifest file, a directory of manifests, or - for standard input. May be repeated.
     #[arg(short = 'f', long = "filename", value_name = "PATH", required = true, num_args = 1..)]
     pub manifests: Vec<PathBuf>,
-    /// The state folder.
+    /// The state directory.
     #[command(flatten)]
     pub state: StateArgs,
-    /// The broker program [default: mqtt-broker beside this program].
+    /// The broker binary [default: mqtt-broker next to this binary].
     #[arg(long, value_name = "PATH", env = "DUNLIN_BROKER_BINARY")]
     pub broker_binary: Option<PathBuf>,
-    /// The first broker's port for the first listener, instead of the manifest's; further ones follow.
+    /// Override the first broker's first listener port; further ports count up from it.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub listener_port_base: Option<u16>,
-    /// An address of this machine at which phones and devices in its network reach the brokers, such as 192.168.1.20;
-    /// it stands in their certificate [default: this machine alone, localhost].
+    /// A local IP address on which brokers accept clients from the network, such as 192.168.1.20.
+    /// It is added to their certificate [default: localhost only].
     #[arg(long, value_name = "IP")]
     pub client_address: Option<IpAddr>,
-    /// Also serve /healthz, /readyz and /metrics of the operator there.
+    /// Serve the operator's /healthz, /readyz and /metrics on this address.
     #[arg(long, value_name = "ADDRESS")]
     pub http_listen: Option<SocketAddr>,
 }
@@ -156,29 +155,30 @@ pub struct UpArgs {
 /// `mqtt-operator local get`.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct GetArgs {
-    /// Kinds, by any name kubectl takes: mqttcluster or mqc, mqttuser or mqu, mqttacl or mqa, secret [default: mqc,mqu,mqa].
+    /// Kinds, named as in kubectl: mqttcluster or mqc, mqttuser or mqu, mqttacl or mqa, secret
+    /// [default: mqc,mqu,mqa].
     #[arg(value_name = "KIND")]
     pub kind: Option<String>,
-    /// One object's name.
+    /// The object name.
     #[arg(value_name = "NAME")]
     pub name: Option<String>,
-    /// How it is printed.
+    /// The output format.
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "table")]
     pub output: OutputFormat,
-    /// Only objects of this namespace.
+    /// Only objects in this namespace.
     #[arg(short = 'n', long, value_name = "NAMESPACE")]
     pub namespace: Option<String>,
-    /// The state folder.
+    /// The state directory.
     #[command(flatten)]
     pub state: StateArgs,
 }
 
-/// How `local get` prints.
+/// Output formats of `local get`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// Columns.
+    /// A table.
     Table,
-    /// More columns.
+    /// A table with additional columns.
     Wide,
     /// JSON.
     Json,
@@ -194,7 +194,7 @@ pub struct StatusArgs {
     /// How long to wait for everything to be Ready, such as 60s or 2m.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub wait: Option<Duration>,
-    /// The state folder.
+    /// The state directory.
     #[command(flatten)]
     pub state: StateArgs,
 }
@@ -205,21 +205,21 @@ pub struct DownArgs {
     /// How long to wait for the brokers to stop.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration)]
     pub wait: Duration,
-    /// The state folder.
+    /// The state directory.
     #[command(flatten)]
     pub state: StateArgs,
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     operator_api::measure::duration(text).ok_or_else(|| {
-        "write whole days, hours, minutes or seconds, as in 365d, 1h30m or 60s".to_owned()
+        "must be whole days, hours, minutes or seconds, as in 365d, 1h30m or 60s".to_owned()
     })
 }
 
-/// A duration of an option that counts in seconds.
+/// Parses a duration in whole seconds.
 pub(crate) fn seconds(text: &str) -> Result<u64, String> {
     let whole = Some(duration(text)?).filter(|time| time.subsec_nanos() == 0);
-    whole.map(|time| time.as_secs()).ok_or_else(|| "write whole seconds, as in 1s".to_owned())
+    whole.map(|time| time.as_secs()).ok_or_else(|| "must be whole seconds, as in 1s".to_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Work that goes on beside the passes, so that no pass waits for it. IO.
+//! Background tasks that run without blocking reconciliation. IO.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use tokio::sync::oneshot::{Receiver, channel, error::TryRecvError};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 
-/// One piece of work at a time; it ends when this is dropped.
+/// A slot for one background task, which is aborted on drop.
 #[derive(Debug)]
 pub(crate) struct Beside<T>(Option<(AbortHandle, Receiver<T>)>);
 
@@ -18,12 +18,12 @@ impl<T> Default for Beside<T> {
 }
 
 impl<T: Send + 'static> Beside<T> {
-    /// Whether there is none whose outcome was not taken yet.
+    /// Whether no task is running and no result is waiting.
     pub(crate) const fn is_free(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Begins work as soon as one of the `permits` is free; `wake` hears of its end.
+    /// Starts a task once one of the `permits` is available. Signals `wake` on completion.
     pub(crate) fn begin(
         &mut self,
         permits: &Arc<Semaphore>,
@@ -34,7 +34,7 @@ impl<T: Send + 'static> Beside<T> {
         let (sender, receiver) = channel();
         let task = tokio::spawn(async move {
             let permit = permits.acquire_owned().await;
-            // Nobody waits for it any more: then there is nobody to tell.
+            // The receiver may have been dropped.
             let _ = sender.send(work.await);
             drop(permit);
             wake.notify_one();
@@ -42,7 +42,7 @@ impl<T: Send + 'static> Beside<T> {
         self.0 = Some((task.abort_handle(), receiver));
     }
 
-    /// What came of work that has ended; work that failed is over, too.
+    /// Takes the result of a finished task. A failed task also frees the slot.
     pub(crate) fn ended(&mut self) -> Option<T> {
         let (_, receiver) = self.0.as_mut()?;
         let outcome = receiver.try_recv();
@@ -52,7 +52,7 @@ impl<T: Send + 'static> Beside<T> {
         outcome.ok()
     }
 
-    /// Waits for the end of work that is under way.
+    /// Waits for the running task to finish.
     pub(crate) async fn end(&mut self) -> Option<T> {
         let (_, receiver) = self.0.as_mut()?;
         let outcome = receiver.await;

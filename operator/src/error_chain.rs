@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-/// The error and what caused it, divided by colons; a cause that an error already quotes is not said twice.
+/// Joins an error and its causes with colons, skipping causes that are already quoted.
 pub(crate) fn chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz` and `/metrics` over HTTP, for probes and Prometheus. No secrets pass here. IO.
+//! The `/healthz`, `/readyz` and `/metrics` HTTP endpoints. They expose no secrets. IO.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::metrics::Metrics;
 /// How many connections may wait to be accepted.
 const BACKLOG: i32 = 128;
 
-/// Whether the process is ready; shared with what makes it so. At first it is not.
+/// The shared readiness state of the process. Initially not ready.
 #[derive(Clone, Debug)]
 pub struct Readiness {
-    /// How many things are waited for.
+    /// The number of components that are not ready yet.
     awaited: Arc<AtomicUsize>,
 }
 
@@ -30,31 +30,31 @@ impl Default for Readiness {
 }
 
 impl Readiness {
-    /// From now on `/readyz` says yes.
+    /// Marks the process as ready.
     pub fn ready(&self) {
         self.await_parts(0);
     }
 
-    /// From now on `/readyz` says no, until this many parts are ready.
+    /// Marks the process as not ready until this many components are ready.
     pub fn await_parts(&self, parts: usize) {
         self.awaited.store(parts, Ordering::Relaxed);
     }
 
-    /// One of the parts that are waited for is ready.
+    /// Marks one component as ready.
     pub fn part_is_ready(&self) {
         let less = |awaited: usize| Some(awaited.saturating_sub(1));
-        // It never refuses: `less` always gives a number.
+        // Cannot fail: `less` always returns `Some`.
         let _ = self.awaited.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 
-    /// Whether nothing is waited for.
+    /// Whether all components are ready.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.awaited.load(Ordering::Relaxed) == 0
     }
 }
 
-/// Serves until the process ends; `[::]` stands for IPv4 too, and for nothing else where there is no IPv6.
+/// Serves until the process exits. `[::]` is dual-stack, or IPv4 only if IPv6 is unavailable.
 ///
 /// # Errors
 /// The address can't be bound.
@@ -68,7 +68,7 @@ pub async fn serve(
 
 fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     match bind(address) {
-        // Other troubles than that there is no IPv6 meet IPv4 as well.
+        // Any error other than missing IPv6 support recurs with IPv4.
         Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
             bind(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port()))
         }
@@ -79,7 +79,7 @@ fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
-        // Whatever the system's default is.
+        // Override the system default.
         socket.set_only_v6(false)?;
     }
     socket.set_reuse_address(true)?;
@@ -89,7 +89,7 @@ fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// As [`serve`], on a socket that listens already.
+/// Like [`serve`], on an existing listener.
 ///
 /// # Errors
 /// The socket has no address.
@@ -115,7 +115,7 @@ async fn readyz(State(readiness): State<Readiness>) -> (StatusCode, &'static str
     if readiness.is_ready() {
         (StatusCode::OK, "ok\n")
     } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "not everything was read yet: see the log\n")
+        (StatusCode::SERVICE_UNAVAILABLE, "the initial sync is not complete: see the log\n")
     }
 }
 

@@ -1,4 +1,4 @@
-//! The operator's two platforms, Kubernetes and `local`, around the decisions of `operator-core`.
+//! The operator library: runs the logic of `operator-core` on Kubernetes or in local mode.
 
 pub mod args;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! `mqtt-operator`: the command line, logging, and the platform that was asked for.
+//! The `mqtt-operator` entry point: parses arguments, sets up logging and runs the subcommand.
 
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
@@ -10,7 +10,7 @@ use operator::{kubernetes, local};
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    // The whole process uses one provider; a second call would be refused, this is the first.
+    // Cannot fail: this is the first call to install the process-wide provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let outcome = match args.command {
         Command::Run(run) => {
@@ -38,7 +38,7 @@ fn main() -> ExitCode {
         Command::Crds => print_crds().map(|()| ExitCode::SUCCESS),
     };
     outcome.unwrap_or_else(|error| {
-        // Nobody is left to tell if standard error is closed.
+        // The error cannot be reported if standard error is closed.
         let _ = writeln!(std::io::stderr(), "error: {error:#}");
         ExitCode::FAILURE
     })
@@ -55,7 +55,7 @@ fn print_crds() -> anyhow::Result<()> {
 
 fn print(text: &str) -> anyhow::Result<()> {
     match std::io::stdout().write_all(text.as_bytes()) {
-        // A reader such as `head` has seen enough.
+        // A reader such as `head` has closed the pipe.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         written => Ok(written?),
     }

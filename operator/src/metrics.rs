@@ -1,4 +1,5 @@
-//! What the operator counts; `/metrics` prints it. Labels are bounded: controllers, kinds, outcomes and clusters, never users.
+//! The operator's Prometheus metrics. Label cardinality is bounded: controllers, kinds, outcomes
+//! and clusters, never users.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,20 +16,21 @@ use prometheus::{
     TextEncoder,
 };
 
-/// Seconds of a reconcile or a push: from a millisecond to half a minute.
+/// Histogram buckets for reconciles and policy pushes, in seconds.
 const SECONDS: [f64; 12] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0];
 
-/// The operator's metrics, one set a process, shared by both platforms.
+/// The operator's process-wide metrics, used by both platforms.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     registry: Registry,
     /// `mqtt_operator_reconcile_seconds{controller}`: how long reconciles take.
     pub reconcile_seconds: HistogramVec,
-    /// `mqtt_operator_reconcile_errors_total{controller,reason}`: those that failed, by the error's variant.
+    /// `mqtt_operator_reconcile_errors_total{controller,reason}`: failures by error variant.
     pub reconcile_errors: IntCounterVec,
     /// `mqtt_operator_writes_total{kind}`: objects and statuses written (at rest: none).
     pub writes: IntCounterVec,
-    /// `mqtt_operator_policy_push_seconds`: from a compiled policy that differs to every serving broker enforcing it.
+    /// `mqtt_operator_policy_push_seconds`: time from compiling a changed policy until every
+    /// serving broker enforces it.
     pub policy_push_seconds: Histogram,
     /// `mqtt_operator_policy_records_sent_total{change}`: see [`Metrics::records_sent`].
     policy_records_sent: IntCounterVec,
@@ -42,7 +44,7 @@ pub struct Metrics {
     counts: Sources<(&'static str, usize)>,
     clusters: Sources<ClusterSample>,
     backups: Sources<Arc<MqttBackup>>,
-    /// The certificates of each cluster at its last pass, by namespace and name.
+    /// Each cluster's certificate expiry at its last reconcile, by namespace and name.
     outlooks: Arc<Mutex<BTreeMap<[String; 2], Outlook>>>,
 }
 
@@ -51,11 +53,11 @@ pub struct Metrics {
 pub struct ClusterSample {
     /// The object with its status.
     pub cluster: Arc<MqttCluster>,
-    /// When the first certificate of its authority expires; `None` where that is not known.
+    /// The earliest expiry of its CA certificates, if known.
     pub authority_not_after: Option<Timestamp>,
 }
 
-/// Functions that are asked when the metrics are printed.
+/// Callbacks invoked on each scrape.
 #[derive(Clone)]
 struct Sources<T>(Arc<Mutex<Vec<Source<T>>>>);
 
@@ -79,7 +81,7 @@ impl<T> fmt::Debug for Sources<T> {
 }
 
 impl Metrics {
-    /// A new set.
+    /// Creates and registers the metrics.
     ///
     /// # Errors
     /// A name was registered twice.
@@ -102,7 +104,7 @@ impl Metrics {
             )?,
             policy_push_seconds: Histogram::with_opts(seconds(
                 "mqtt_operator_policy_push_seconds",
-                "From a policy that differs to every serving broker enforcing it.",
+                "Time from a policy change until every serving broker enforces it.",
             ))?,
             policy_records_sent: IntCounterVec::new(
                 Opts::new("mqtt_operator_policy_records_sent_total", "Policy records sent."),
@@ -116,7 +118,7 @@ impl Metrics {
                 Opts::new("mqtt_operator_objects", "Custom resources known."),
                 &["kind"],
             )?,
-            leader: IntGauge::new("mqtt_operator_leader", "1 while this process leads.")?,
+            leader: IntGauge::new("mqtt_operator_leader", "1 if this process is the leader.")?,
             counts: Sources(Arc::default()),
             clusters: Sources(Arc::default()),
             backups: Sources(Arc::default()),
@@ -132,30 +134,30 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Notes how many policy records a push sent to the brokers: `upserts` were added or replaced, `removals` taken out.
+    /// Counts the policy records that a push upserted and removed.
     pub fn records_sent(&self, upserts: usize, removals: usize) {
         for (change, count) in [("upsert", upserts), ("removal", removals)] {
             self.policy_records_sent.with_label_values(&[change]).inc_by(count as u64);
         }
     }
 
-    /// From now on `mqtt_operator_objects` is the sum of what all who were given here say by kind, asked whenever the metrics
-    /// are printed.
+    /// Adds a source of object counts. `mqtt_operator_objects` sums all sources by kind on each
+    /// scrape.
     pub fn count_objects(&self, count: impl Fn() -> Vec<(&'static str, usize)> + Send + 'static) {
         self.counts.add(Box::new(count));
     }
 
-    /// Adds a source of clusters, which is asked whenever the metrics are printed.
+    /// Adds a source of clusters, called on each scrape.
     pub fn report_clusters(&self, clusters: impl Fn() -> Vec<ClusterSample> + Send + 'static) {
         self.clusters.add(Box::new(clusters));
     }
 
-    /// Adds a source of MqttBackups, which is asked whenever the metrics are printed.
+    /// Adds a source of MqttBackups, called on each scrape.
     pub fn report_backups(&self, backups: impl Fn() -> Vec<Arc<MqttBackup>> + Send + 'static) {
         self.backups.add(Box::new(backups));
     }
 
-    /// Notes how near the certificates of a cluster are to their end.
+    /// Records the expiry status of a cluster's certificates.
     pub fn note_certificates(&self, namespace: &str, name: &str, outlook: &Outlook) {
         let mut outlooks = self.outlooks.lock();
         outlooks.insert([namespace.to_owned(), name.to_owned()], outlook.clone());
@@ -171,11 +173,14 @@ impl Metrics {
     /// which names the first Secret.
     fn of_certificates(&self, clusters: &[ClusterSample]) -> Result<Registry, prometheus::Error> {
         let ends = IntGaugeVec::new(
-            Opts::new("mqtt_operator_certificate_not_after_seconds", "End of validity, Unix time."),
+            Opts::new(
+                "mqtt_operator_certificate_not_after_seconds",
+                "Certificate expiry, Unix time.",
+            ),
             &["mqtt_namespace", "mqtt_cluster", "certificate"],
         )?;
         let expiring = IntGaugeVec::new(
-            Opts::new("mqtt_operator_certificates_expiring", "Certificates past a threshold."),
+            Opts::new("mqtt_operator_certificates_expiring", "Certificates close to expiry."),
             &["mqtt_namespace", "mqtt_cluster", "certificate", "days", "secret", "entry"],
         )?;
         let budgets = IntGaugeVec::new(
@@ -230,7 +235,7 @@ impl Metrics {
             &["mqtt_namespace", "mqtt_cluster"],
         )?;
         let rotations = IntGaugeVec::new(
-            Opts::new("mqtt_operator_rotation_waiting", "1 while a rotation of CAs waits."),
+            Opts::new("mqtt_operator_rotation_waiting", "1 while a CA rotation is waiting."),
             &["mqtt_namespace", "mqtt_cluster"],
         )?;
         for backup in self.backups.read() {
@@ -279,7 +284,7 @@ impl Metrics {
         self.registry.register(Box::new(self.leader.clone()))
     }
 
-    /// All of it in Prometheus' text format.
+    /// Encodes all metrics in the Prometheus text format.
     ///
     /// # Errors
     /// A metric could not be written as text.

@@ -16,14 +16,14 @@ use operator_pki::{CertificateFacts, Curve, DeviceRequest, check_client_chain, p
 use crate::error_chain::chain;
 use crate::pass::credentials::{IssueRequest, Issued, lifetime_of, missing, read_request, report};
 
-/// The entry that says which issuer was asked for `tls.crt`, and for which lifetime.
+/// The entry that records the issuer and lifetime requested for `tls.crt`.
 const ISSUER: &str = "issuer";
 /// The entry with a private key that has no certificate yet.
 const PENDING_KEY: &str = "pending.key";
 
-/// What a user's Secret needs next.
+/// The next action for a user's Secret.
 pub(crate) enum Need<'a> {
-    /// Nothing: its certificate serves.
+    /// None: the certificate is valid.
     Nothing(Issued),
     /// These entries must be stored first, so that no certificate is ordered for a key that may get lost.
     Storing(SecretData),
@@ -34,11 +34,11 @@ pub(crate) enum Need<'a> {
 /// A certificate that a user needs.
 pub(crate) struct Order<'a> {
     of: IssueRequest<'a>,
-    /// What the issuer signs.
+    /// The certificate signing request.
     pub(crate) request: DeviceRequest,
-    /// How long the certificate shall live.
+    /// The requested lifetime.
     pub(crate) lifetime: Duration,
-    /// Whether the stored certificate is right and valid, and only due.
+    /// Whether the stored certificate is still valid and merely due for renewal.
     pub(crate) is_renewal: bool,
     /// The private key, unless the device keeps it.
     key: Option<&'a [u8]>,
@@ -62,7 +62,7 @@ pub(crate) fn need<'a>(
         entry(name).and_then(|key| Some((DeviceRequest::of_key(key, &username)?, Some(key))))
     };
     let curve = curve_of(of.user);
-    // Devices hold a key that has a certificate. Only a pending one follows the spec.
+    // Devices already hold certified keys, so only a pending key follows spec changes.
     let pending = || own(PENDING_KEY).filter(|(_, key)| key.is_some_and(|key| curve.has(key)));
     let found = match given {
         Some(given) => Some((plain_request(of, given)?, None)),
@@ -102,7 +102,8 @@ fn curve_of(user: &MqttUser) -> Curve {
     }
 }
 
-/// An issuer copies the names of a request. The author of an MqttUser must not get other certificates that way.
+/// Issuers copy the names in a CSR, so restrict them to stop an MqttUser's author from obtaining
+/// other certificates.
 fn plain_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
     let (request, username) = (read_request(of, given)?, of.user.username());
     if request.asks_only_for(&username) {
@@ -111,12 +112,13 @@ fn plain_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, P
     let secret = of.user.given_secret().map_or("", |secret| &secret.name);
     Err(missing(format!(
         "x509.csrSecretRef: Secret {secret}: with issuerRef the request must have the common name \
-         {username:?}, and no other name or extension: make it again"
+         {username:?}, and no other name or extension: recreate it"
     )))
 }
 
 impl Order<'_> {
-    /// What tells this order from earlier ones. `secret_uid` makes a deleted Secret get a new certificate.
+    /// A unique ID for this request. `secret_uid` ensures that a recreated Secret gets a new
+    /// certificate.
     pub(crate) fn identity(&self, secret_uid: &str) -> String {
         let replaced = self.of.existing.and_then(|data| data.get("tls.crt"));
         let [key, replaced] =
@@ -126,10 +128,10 @@ impl Order<'_> {
         Digest::of(all.as_bytes()).to_string()
     }
 
-    /// Takes the issuer's chain, if brokers that trust `anchors` would.
+    /// Accepts the issued chain if it is valid for brokers that trust `anchors`.
     ///
     /// # Errors
-    /// What is wrong with the certificate, in words.
+    /// The certificate is unacceptable.
     pub(crate) fn fill(
         &self,
         chain: &[u8],
@@ -139,7 +141,7 @@ impl Order<'_> {
         let (username, key) = (self.of.user.username(), self.request.public_key());
         let facts = check_client_chain(chain, &username, key, anchors, now)?;
         if now >= facts.renew_at() {
-            // It would be ordered again without a pause.
+            // Accepting it would cause an endless renewal loop.
             return Err(format!(
                 "it expires at {}, and is due for renewal already",
                 facts.not_after
@@ -160,7 +162,7 @@ impl Order<'_> {
         let entries = entries.into_iter();
         let entries =
             entries.filter_map(|(name, content)| Some((name.to_owned(), content?.to_vec())));
-        // The date is for certificates of the cluster's own CA. This issuer may date its own far back.
+        // The date applies to certificates from the cluster's CA. An external issuer may backdate.
         let begins = match existing.is_some_and(|data| data.contains_key("tls.crt")) {
             true => Timestamp::MAX,
             false => facts.not_before,

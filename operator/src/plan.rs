@@ -1,4 +1,4 @@
-//! `mqtt-operator plan`: its arguments and its output.
+//! `mqtt-operator plan`: arguments and output of the capacity planner.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -24,99 +24,100 @@ pub struct PlanArgs {
     /// The number of devices.
     #[arg(long, value_name = "COUNT", value_parser = count)]
     devices: u64,
-    /// Messages a second for each device: 0.1 is one in ten seconds, and 1/60 one a minute.
+    /// Messages per second per device: 0.1 is one every ten seconds, and 1/60 one per minute.
     #[arg(long, value_parser = rate)]
     rate: f64,
-    /// The size of a payload, as 512 or 4Ki.
+    /// The payload size, such as 512 or 4Ki.
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = bytes)]
     payload: u64,
-    /// 0, 1 or 2. Above 0 every device has a durable session.
+    /// The QoS: 0, 1 or 2. Above 0, every device has a persistent session.
     #[arg(long, default_value_t = 1)]
     qos: u8,
-    /// The share of devices that are offline at a time. Their messages wait in queues.
+    /// The percentage of devices offline at any time. Their messages are queued.
     #[arg(long, value_name = "PERCENT", default_value = "0%", value_parser = share, allow_hyphen_values = true)]
     offline: f64,
-    /// How long those devices stay offline, as 30m or 8h.
+    /// How long those devices stay offline, such as 30m or 8h.
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = crate::args::seconds)]
     outage: u64,
-    /// A stream keeps all messages for this long, as 24h.
+    /// Retain all messages in a stream for this long, such as 24h.
     #[arg(long, value_name = "DURATION", value_parser = crate::args::seconds)]
     stream: Option<u64>,
     /// Subscribers that receive each message.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     subscribers: u32,
-    /// Topic filters of each device.
+    /// Topic filters per device.
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     filters: u32,
     /// Each device has a will.
     #[arg(long)]
     wills: bool,
-    /// TLS ends before the brokers, so connections need less memory.
+    /// TLS is terminated before the brokers, so connections need less memory.
     #[arg(long)]
     no_tls: bool,
-    /// Size so many brokers, 3 to 15, however large they get [default: the fewest within the --broker-… flags].
+    /// Use this many brokers, 3 to 15, regardless of size [default: the fewest within the
+    /// --broker-… flags].
     #[arg(long, value_name = "COUNT")]
     brokers: Option<u64>,
-    /// The reserve that is added to every need.
+    /// Spare capacity added to every resource estimate.
     #[arg(long, value_name = "PERCENT", default_value = "30%", value_parser = share, allow_hyphen_values = true)]
     headroom: f64,
-    /// The most cores that one broker can get.
+    /// Maximum CPU cores per broker.
     #[arg(long, value_name = "CORES", default_value_t = 8.0)]
     broker_cores: f64,
-    /// The most memory that one broker can get.
+    /// Maximum memory per broker.
     #[arg(long, value_name = "BYTES", default_value = "32Gi", value_parser = bytes)]
     broker_memory: u64,
-    /// The most connections that one broker should have.
+    /// Maximum connections per broker.
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     broker_connections: u32,
-    /// Figures of your own hardware, from `mqtt-bench capacity`.
+    /// Benchmark results for your hardware, from `mqtt-bench capacity`.
     #[arg(long, value_name = "FILE")]
     figures: Option<PathBuf>,
     /// The cluster's name in the manifest.
     #[arg(long, default_value = "fleet")]
     name: String,
-    /// The form of the output.
+    /// The output format.
     #[arg(long, short = 'o', value_name = "FORMAT", value_enum, default_value = "text")]
     output: Output,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Output {
-    /// The plan and its assumptions, for people.
+    /// The plan and its assumptions as text.
     Text,
-    /// The plan and the manifest, for programs.
+    /// The plan and the manifest as JSON.
     Json,
     /// An MqttCluster, with the plan as a comment.
     Yaml,
 }
 
 fn count(text: &str) -> Result<u64, &'static str> {
-    text.parse().map_err(|_| "write a whole number above 0, as in 50000")
+    text.parse().map_err(|_| "must be a whole number above 0, as in 50000")
 }
 
 fn rate(text: &str) -> Result<f64, &'static str> {
     let (messages, seconds) = text.split_once('/').unwrap_or((text, "1"));
-    let advice = "write messages a second, as in 0.1, or 1/60 for one a minute";
+    let advice = "must be messages per second, as in 0.1, or 1/60 for one per minute";
     let number = |text: &str| text.parse::<f64>().map_err(|_| advice);
     Ok(number(messages)? / number(seconds)?)
 }
 
 fn bytes(text: &str) -> Result<u64, &'static str> {
-    measure::bytes(text).ok_or("write a whole number of bytes, as in 512, 4Ki or 16Gi")
+    measure::bytes(text).ok_or("must be a whole number of bytes, as in 512, 4Ki or 16Gi")
 }
 
 /// The sign is required: 0.5 could mean a half, or half a percent.
 fn share(text: &str) -> Result<f64, &'static str> {
     let number = text.strip_suffix('%').or((text == "0").then_some(text));
     let percent = number.and_then(|number| number.parse::<f64>().ok());
-    percent.map(|percent| percent / 100.0).ok_or("write a percentage with its sign, as in 10%")
+    percent.map(|percent| percent / 100.0).ok_or("must be a percentage with a % sign, as in 10%")
 }
 
 impl PlanArgs {
-    /// The command's output.
+    /// Renders the plan.
     ///
     /// # Errors
-    /// A number, the name or the file of figures is wrong, or no cluster can serve such devices.
+    /// An argument or the benchmark file is invalid, or no cluster can serve this workload.
     pub fn render(&self) -> Result<String> {
         let figures = self.figures()?;
         let plan = capacity::plan(&self.fleet(), &figures)?;
@@ -230,11 +231,11 @@ fn stream(plan: &Plan) -> Vec<String> {
     };
     let (age, size) = (jiff::SignedDuration::from_secs(seconds.cast_signed()), Bytes(bytes));
     let mut lines = vec![format!(
-        "A stream keeps all messages for {age:#} (--stream). Give it retention.bytes: {size}."
+        "A stream keeps all messages for {age:#} (--stream). Set retention.bytes: {size}."
     )];
     if bytes > STATE_BYTES_MAX {
         lines.push(format!(
-            "That is too large for a backup, which holds {}.",
+            "That is too large for a backup, which is limited to {}.",
             Bytes(STATE_BYTES_MAX)
         ));
     }
@@ -245,9 +246,10 @@ fn assumptions(plan: &Plan) -> [String; 5] {
     let fleet = plan.fleet;
     let queues = match (fleet.qos, plan.queued_messages) {
         (0, _) => "QoS 0 is not queued: offline devices miss their messages.".to_owned(),
-        (_, 0) => "No messages wait for offline devices (--offline, --outage).".to_owned(),
+        (_, 0) => "No messages are queued for offline devices (--offline, --outage).".to_owned(),
         (_, queued) => format!(
-            "{} devices are offline for {:#} (--outage). {} messages wait for each, {queued} in all.",
+            "{} devices are offline for {:#} (--outage). {} messages are queued for each, {queued} \
+             in total.",
             fleet.offline_devices(),
             jiff::SignedDuration::from_secs(fleet.outage_seconds.cast_signed()),
             fleet.queue_length()
@@ -256,14 +258,14 @@ fn assumptions(plan: &Plan) -> [String; 5] {
     let deliveries = (plan.deliveries_per_second * 100.0).round() / 100.0;
     [
         format!(
-            "{deliveries} deliveries a second of {} bytes, at QoS {} {} TLS.",
+            "{deliveries} deliveries per second of {} bytes, at QoS {} {} TLS.",
             fleet.payload_bytes,
             fleet.qos,
             if fleet.tls { "over" } else { "without" }
         ),
-        format!("Subscribers of each message: {} (--subscribers).", fleet.subscribers),
+        format!("Subscribers per message: {} (--subscribers).", fleet.subscribers),
         format!(
-            "Filters of each device: {} (--filters). Wills: {} (--wills).",
+            "Filters per device: {} (--filters). Wills: {} (--wills).",
             fleet.filters,
             if fleet.wills { "yes" } else { "no" }
         ),

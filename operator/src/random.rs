@@ -2,10 +2,10 @@
 
 use ring::rand::{SecureRandom, SystemRandom};
 
-/// Random bytes.
+/// Returns secure random bytes.
 ///
 /// # Panics
-/// The operating system has none, after which nothing secret can be made.
+/// The system random number generator fails, so no secret can be generated.
 pub(crate) fn bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     SystemRandom::new().fill(&mut bytes).expect("invariant: the system gives random bytes");

@@ -1,6 +1,6 @@
-//! Text in the commands that are printed for users to paste. Pure.
+//! Shell quoting for suggested commands. Pure.
 
-/// The text as one word of a shell.
+/// Quotes text as a single shell word.
 pub(crate) fn quoted(text: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {

@@ -4,23 +4,23 @@ use clap::ValueEnum;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
-/// How a log line looks.
+/// The log format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// One JSON object a line, for a log collector.
+    /// One JSON object per line, for a log collector.
     Json,
-    /// For people.
+    /// Human-readable text.
     Text,
 }
 
-/// The API server's errors come back from these and are told where they are handled; they themselves would tell them as Rust writes
-/// structures.
+/// Silences modules that log API errors in `Debug` format. Callers log those errors themselves.
 const QUIET: &str = "kube_client::client=off,kube_runtime::watcher=off";
 
-/// Starts logging. `filter` is a level (`info`) or a list of them by module, as in `info,operator::policy_sync=debug`.
+/// Initialises logging. `filter` is a level (`info`) or a per-module list, as in
+/// `info,operator::policy_sync=debug`.
 ///
 /// # Errors
-/// `filter` is not one, in words that say which part; or logging was started before.
+/// `filter` is invalid, or logging is already initialised.
 pub fn start(filter: &str, format: LogFormat) -> anyhow::Result<()> {
     let filter = parse(filter)
         .map_err(|error| anyhow::anyhow!("--log {filter}: {error}; use a level such as info"))?;
@@ -29,11 +29,11 @@ pub fn start(filter: &str, format: LogFormat) -> anyhow::Result<()> {
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
         LogFormat::Text => builder.with_target(false).try_init(),
     };
-    started.map_err(|error| anyhow::anyhow!("logging could not be started: {error}"))
+    started.map_err(|error| anyhow::anyhow!("cannot initialise logging: {error}"))
 }
 
 fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
-    // Whoever names them wants to hear them.
+    // An explicit filter for these modules takes precedence.
     if filter.contains("kube_") {
         return EnvFilter::try_new(filter);
     }

@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz` and `/metrics` over HTTP, of an operator that runs.
+//! Tests a running operator's `/healthz`, `/readyz` and `/metrics` endpoints.
 
 use mock_api::MockApi;
 use operator::health::{Readiness, serve_on};

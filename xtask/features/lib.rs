@@ -1,3 +1,3 @@
-//! Cargo unites the features of the selected packages only, so `--package broker-core` compiles
-//! libraries again with fewer of them. This package asks for all features that the workspace's
-//! tests use. Selected beside another one, it prevents that, and is not built itself.
+//! Enables all dependency features that the workspace's tests use. Cargo unifies features across
+//! selected packages only, so `--package broker-core` would rebuild libraries with fewer features.
+//! Selecting this package too prevents that; it is not built itself.

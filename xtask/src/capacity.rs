@@ -1,4 +1,4 @@
-//! The capacity guide's calculation for five million devices, from the planner's figures. IO.
+//! Generates the capacity guide's table for five million devices with the capacity planner. IO.
 
 use std::path::{Path, PathBuf};
 
@@ -33,9 +33,8 @@ const FLEET: Fleet = Fleet {
 pub(crate) fn guide(root: &Path) -> anyhow::Result<(PathBuf, String)> {
     let path = root.join("docs/guides/capacity.md");
     let text = std::fs::read_to_string(&path)?;
-    let (head, rest) =
-        text.split_once(BEGIN).context("the capacity guide has lost its first mark")?;
-    let (_, tail) = rest.split_once(END).context("the capacity guide has lost its second mark")?;
+    let (head, rest) = text.split_once(BEGIN).context("the capacity guide has no start marker")?;
+    let (_, tail) = rest.split_once(END).context("the capacity guide has no end marker")?;
     // The file, so that new figures need no new build.
     let figures = std::fs::read_to_string(root.join("operator/core/src/capacity/figures.json"))?;
     let table = table(&Figures::parse(&figures)?)?;
@@ -49,7 +48,7 @@ fn table(figures: &Figures) -> anyhow::Result<String> {
     let plans = plans.collect::<Result<Vec<_>, _>>()?;
     anyhow::ensure!(
         plans[0].clusters == 1,
-        "by these figures, one leader can't serve the guide's fleet"
+        "according to these measurements, one leader can't serve the guide's fleet"
     );
     let mut text = "| the leader, with one broker down | 3 brokers | 3, `--no-tls` | 7 brokers |\n|---|---:|---:|---:|\n".to_owned();
     let mut row = |name: &str, cell: &dyn Fn(&Plan) -> String| {
@@ -63,13 +62,13 @@ fn table(figures: &Figures) -> anyhow::Result<String> {
         row(name, &|plan| size(plan.memory.parts()[at].1));
     }
     row("**memory in use**", &|plan| size(plan.expected.memory_bytes));
-    row("the memory limit for that", &|plan| size(plan.per_broker.memory_bytes));
+    row("required memory limit", &|plan| size(plan.per_broker.memory_bytes));
     row("**fits 32 GiB**", &|plan| {
         let fits = plan.per_broker.memory_bytes <= FLEET.broker_memory_bytes_max;
         if fits { "yes" } else { "no" }.to_owned()
     });
     let cores = |millicores: u64| format!("{:.1}", millicores as f64 / 1e3);
-    row("cores while the lost broker's clients return", &|plan| cores(plan.expected.millicores));
+    row("cores while the lost broker's clients reconnect", &|plan| cores(plan.expected.millicores));
     row("cores with all brokers up", &|plan| cores(plan.steady_millicores));
     Ok(text)
 }

@@ -6,7 +6,7 @@ use operator_api::each_declared;
 use operator_api::kinds::Kind;
 use serde_json::Value;
 
-/// The chart has a copy, because Helm packages only the chart's own folder.
+/// The chart has a copy, because Helm packages only the chart's own directory.
 const FOLDERS: [&str; 2] = ["crds", "charts/mqtt-operator/definitions"];
 
 /// Writes `<plural>.yaml` for each kind, the chart's `_kinds.tpl` and `monitoring/`, `argocd-health.yaml` and the

@@ -1,4 +1,4 @@
-//! Checks dependencies: each is used, and each leads down the layers.
+//! Checks that each dependency is used, and belongs to a lower layer.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,8 +21,8 @@ const UNNAMED: [(&str, &str); 4] = [
     ("mock-api", "k8s-openapi"),
 ];
 
-/// The folders whose crates a crate's product may use. The first row that holds its folder counts.
-/// Tools and tests may use everything.
+/// The directories whose crates each crate's production code may depend on. The first row that
+/// contains the crate applies. Tools and tests may use everything.
 const DIRECTIONS: [(&str, &[&str]); 15] = [
     // These two convert the replicated state from and to `mosquitto.db`.
     ("broker/shared/mosquitto", &["broker/shared", "broker/core"]),
@@ -76,7 +76,7 @@ const DIRECTIONS: [(&str, &[&str]); 15] = [
     ("operator", &["broker/shared", "operator"]),
 ];
 
-/// Whether a crate in the folder `from` may use one in `to`. Both are below the root.
+/// Whether a crate in `from` may depend on one in `to`. Both paths are relative to the root.
 fn may_use(from: &Path, to: &Path) -> bool {
     let row = DIRECTIONS.iter().find(|(folder, _)| from.starts_with(folder));
     row.is_none_or(|(_, below)| below.iter().any(|folder| to.starts_with(folder)))
@@ -101,7 +101,7 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
     for package in packages(root)? {
         let name = package["name"].as_str().context("cargo metadata: name")?;
         let manifest = package["manifest_path"].as_str().context("cargo metadata: manifest")?;
-        let folder = Path::new(manifest).parent().context("a manifest lies in a folder")?;
+        let folder = Path::new(manifest).parent().context("no manifest directory")?;
         let sources = Sources::read(folder)?;
         breaches.extend(crate::profile::inactive_assertions(&workspace, name, &sources.all));
         breaches.extend(crate::profile::test_targets(&package, folder)?);
@@ -119,8 +119,7 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
             let code = if is_dev { &sources.all } else { &sources.product };
             if !names(code, wanted) && !UNNAMED.contains(&(name, wanted)) && name != FEATURES {
                 let section = if is_dev { "dev-dependency" } else { "dependency" };
-                breaches
-                    .push(format!("{name}: {section} {wanted} is named in none of its sources"));
+                breaches.push(format!("{name}: {section} {wanted} is unused"));
             }
         }
     }
@@ -129,7 +128,7 @@ pub(crate) fn check(root: &Path, breaches: &mut Vec<String>) -> Result<()> {
     }
     let united = libraries(root, &["--package", FEATURES])?;
     for library in libraries(root, &["--workspace"])?.difference(&united) {
-        breaches.push(format!("xtask/features/Cargo.toml: ask for {library}, as other tests do"));
+        breaches.push(format!("xtask/features/Cargo.toml: add {library}, which other tests use"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Checks that `docs/` explains what the code shows to people: reasons of conditions, and metrics. IO: reads files.
+//! Checks that `docs/` documents every condition reason and metric. IO: reads files.
 
 use std::collections::BTreeSet;
 use std::fs;

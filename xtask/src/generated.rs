@@ -18,7 +18,7 @@ pub(crate) fn write(files: impl IntoIterator<Item = (PathBuf, String)>, check: b
         }
         let written = path.parent().map_or(Ok(()), fs::create_dir_all);
         let written = written.and_then(|()| fs::write(&path, wanted));
-        written.with_context(|| format!("write {}", path.display()))?;
+        written.with_context(|| format!("cannot write {}", path.display()))?;
     }
     ensure!(stale.is_empty(), "run `make fix`: not up to date: {}", stale.join(", "));
     Ok(())

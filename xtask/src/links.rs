@@ -1,4 +1,4 @@
-//! Checks that links between pages lead somewhere, and so do the pages that source files name.
+//! Checks for broken links between pages, and for missing pages that source files reference.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ pub(crate) fn broken(root: &Path, name: &str, text: &str) -> Vec<String> {
         }
     };
     let dead = links(text).filter(|link| !leads_somewhere(link));
-    dead.map(|link| format!("{name}: the link {link} leads nowhere")).collect()
+    dead.map(|link| format!("{name}: the link {link} is broken")).collect()
 }
 
 /// The pages below `docs/` that a source file names, and that don't exist.
@@ -23,7 +23,7 @@ pub(crate) fn missing(root: &Path, name: &str, text: &str) -> Vec<String> {
     let words = text.split(|letter: char| !letter.is_alphanumeric() && !"/.-".contains(letter));
     let pages = words.filter_map(|word| word.get(word.find("docs/")?..word.rfind(".md")? + 3));
     let missing = pages.filter(|page| !root.join(page).exists());
-    missing.map(|page| format!("{name}: there is no {page}")).collect()
+    missing.map(|page| format!("{name}: {page} does not exist")).collect()
 }
 
 /// The lines outside blocks of code.
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(
             broken(&root, "page.md", text),
             ["CONTRIBUTING.md#none", "none.md"]
-                .map(|it| format!("page.md: the link {it} leads nowhere"))
+                .map(|it| format!("page.md: the link {it} is broken"))
         );
         let source = format!("see docs/README.md, or docs/{}.md.", "none");
         assert_eq!(missing(&root, "a.rs", &source).len(), 1);

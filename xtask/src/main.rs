@@ -1,4 +1,4 @@
-//! Tasks of the repository, run as `cargo xtask NAME`. IO.
+//! Repository maintenance tasks, run as `cargo xtask NAME`. IO.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ mod profile;
 mod reference;
 mod tidy;
 
-/// Tasks of the repository.
+/// Repository maintenance tasks.
 #[derive(Parser)]
 #[command(name = "xtask")]
 enum Task {
@@ -27,7 +27,8 @@ enum Task {
         /// The directory that xtask/compatibility.sh has prepared.
         work: PathBuf,
     },
-    /// Checks that docs/reference/conformance.md names a module and a test for every statement of MQTT.
+    /// Checks that docs/reference/conformance.md lists a module and a test for every normative MQTT
+    /// statement.
     Conformance,
     /// Writes the CustomResourceDefinitions to crds/ and the chart, the health checks for Argo CD and the capacity guide's table, or checks them.
     Crds {
@@ -35,13 +36,13 @@ enum Task {
         #[arg(long)]
         check: bool,
     },
-    /// Writes the generated pages of the manual, or checks them. It needs the built programs.
+    /// Writes the generated pages of the manual, or checks them. Requires the built binaries.
     Reference {
         /// Fails when a page is stale instead of writing it.
         #[arg(long)]
         check: bool,
     },
-    /// Checks what the compiler doesn't: sizes of files, layers, dependencies, unfinished work, what docs/ explains.
+    /// Checks file sizes, layering, dependencies, unfinished work and documentation coverage.
     Tidy,
 }
 
@@ -55,10 +56,9 @@ fn main() -> anyhow::Result<()> {
     }
 }
 
-/// The repository's top folder. `cargo run` names the working tree, which may share its build with
-/// another.
+/// The repository root. It comes from `cargo run`, because working trees may share a build.
 fn root() -> anyhow::Result<PathBuf> {
     let own = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or(env!("CARGO_MANIFEST_DIR").into());
-    let root = Path::new(&own).parent().context("xtask lies below the root")?;
+    let root = Path::new(&own).parent().context("xtask has no parent directory")?;
     Ok(root.to_owned())
 }

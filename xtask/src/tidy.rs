@@ -1,5 +1,5 @@
-//! Checks of the tree that the compiler doesn't make: sizes of files, what the pure crates may know, what is left unfinished,
-//! which dependencies nothing uses, what docs/ explains.
+//! Repository lints: file sizes, APIs forbidden in pure crates, unfinished work, unused
+//! dependencies and documentation coverage.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -118,7 +118,8 @@ fn sizes(name: &str, text: &str, breaches: &mut Vec<String>) {
     if lines > max {
         breaches.push(format!("{name}: {lines} lines, at most {max}: split it by concern"));
     } else if exception.is_some() && lines <= FILE_LINES_MAX {
-        breaches.push(format!("{name}: short enough now, take it from the list of long files"));
+        breaches
+            .push(format!("{name}: now within the limit: remove it from the list of long files"));
     }
 }
 
@@ -191,7 +192,7 @@ fn depends_on(root: &Path, package: &str, forbidden: &str) -> Result<bool> {
     Ok(tree.lines().any(|line| line.split(' ').next() == Some(forbidden)))
 }
 
-/// All files with this extension below the folders, sorted. Built and hidden folders are left out.
+/// All files with this extension under `folders`, sorted. Skips build and hidden directories.
 pub(crate) fn files_of_type(wanted: &str, folders: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut folders = folders.to_vec();

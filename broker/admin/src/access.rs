@@ -1,4 +1,4 @@
-//! Explains the policy's decision about a user and a topic, and lists a client's rights.
+//! Routes that explain an authorisation decision and list a client's effective ACLs.
 
 use std::sync::Arc;
 
@@ -23,8 +23,18 @@ use broker_services::login::Logins;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Viewer, path::POLICY_EXPLAIN, explain, "The rule that allows or denies an action."),
-        post(Viewer, path::RIGHTS_EFFECTIVE, effective, "All ACLs of a client, in their order."),
+        post(
+            Viewer,
+            path::POLICY_EXPLAIN,
+            explain,
+            "Explains which rule allows or denies an action.",
+        ),
+        post(
+            Viewer,
+            path::RIGHTS_EFFECTIVE,
+            effective,
+            "Lists a client's ACLs in evaluation order.",
+        ),
     ]
 }
 
@@ -47,7 +57,7 @@ async fn explain(
     let policy = context.records.current();
     let Login { username, refusal, identity } =
         login(&context, &policy, username, &client_id, assume).await?;
-    // Listeners differ only by their mount points, and finding the client's asks every broker.
+    // Only mount points matter here, and finding the client's listener queries every broker.
     let listener = match context.config.listeners.iter().any(|it| it.mqtt.mount_point.is_some()) {
         true => listener(&context, &actor, None, &client_id).await?.0,
         false => 0,
@@ -73,7 +83,7 @@ async fn explain(
     Ok(Json(AccessDecision { revision, refusal, explanation, identity, sentence, source }))
 }
 
-/// The stored username as that listener would give it, whose mount point applies to a login's ACL.
+/// The stored username on that listener, whose mount point applies to a login's ACL.
 pub(super) fn on_listener(
     context: &AdminContext,
     listener: u8,
@@ -92,9 +102,9 @@ async fn effective(Call(context, _, body): Call<EffectiveRequest>) -> Answer<Eff
     Ok(Json(EffectiveRights { refusal, identity, ..rights }))
 }
 
-/// What a client's login would lead to, credentials aside.
+/// The outcome of a simulated login, ignoring credentials.
 pub(super) struct Login {
-    /// The name that the policy knows it by.
+    /// The username as stored in the policy.
     pub(super) username: Option<String>,
     pub(super) refusal: Option<String>,
     identity: Option<OutsideIdentity>,
@@ -107,9 +117,9 @@ pub(super) async fn login(
     client_id: &str,
     assume: Option<OutsideIdentity>,
 ) -> Result<Login, Refusal> {
-    // The lists show the users of a listener's own files by their stored names, which hold NUL.
+    // Users from per-listener files are listed by their stored names, which contain NUL.
     if username.as_ref().is_some_and(|name| name.contains('\0') && policy.client(name).is_none()) {
-        return Err(Refusal::new(Reason::InvalidField, "the username must not hold NUL"));
+        return Err(Refusal::new(Reason::InvalidField, "the username must not contain NUL"));
     }
     let outside = match (username.as_deref(), assume) {
         (name, Some(assume)) => Ok(assumed(&context.logins, name.unwrap_or_default(), assume)?),
@@ -138,13 +148,12 @@ pub(super) async fn login(
     })
 }
 
-/// The stored name that the user would have if the source accepted it.
+/// The stored name that the user would have if the identity provider accepted it.
 fn assumed(logins: &Logins, name: &str, assume: OutsideIdentity) -> Result<Arc<str>, Refusal> {
     let OutsideIdentity { source, groups } = assume;
     let Some(source) = logins.configs().find(|known| known.name == source) else {
         let known: Vec<_> = logins.configs().map(|known| &known.name).collect();
-        let message =
-            format!("there is no source of identity {source:?}: the sources are {known:?}");
+        let message = format!("unknown identity provider {source:?}: the providers are {known:?}");
         return Err(Refusal::new(Reason::InvalidField, message));
     };
     User::new(source, Identity { groups, ..Identity::named(name) }, None)

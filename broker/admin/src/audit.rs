@@ -1,4 +1,4 @@
-//! Reads the audit trail, from this broker's copy: it is needed most when there is no quorum.
+//! Audit trail route. Reads the local replica, so it also works without a quorum.
 
 use axum::Json;
 use axum::extract::Query;
@@ -16,7 +16,7 @@ use broker_cluster::records::line_of;
 use broker_cluster::records::{Records, RecordsError};
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![get(Operator, path::AUDIT, list, "A part of the audit trail.")]
+    vec![get(Operator, path::AUDIT, list, "Lists audit trail entries.")]
 }
 
 async fn list(
@@ -31,7 +31,7 @@ async fn list(
     Ok(Json(spawn_blocking(move || page(&trail, &query, limit)).await?))
 }
 
-/// Refuses while the cluster's feature level has no trail.
+/// Fails if the cluster's feature level does not support the audit trail.
 pub(super) fn audited_records(context: &AdminContext) -> Result<&Records, Refusal> {
     RecordsError::unless_known(Feature::OwnedRecords, *context.meta.feature_level().borrow())?;
     Ok(&context.records)

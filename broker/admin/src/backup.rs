@@ -1,4 +1,4 @@
-//! `GET /v1/backup` and `POST /v1/cluster/restore`: state as it is written, and as it comes.
+//! Streaming backup (`GET /v1/backup`) and restore (`POST /v1/cluster/restore`).
 
 use std::io;
 use std::time::Duration;
@@ -26,27 +26,26 @@ use super::route::{Answer, Route, get, post};
 use super::{AdminContext, status};
 use broker_cluster::meta::{CheckedState, MembershipError, MetaPhase, MetaStatus, StateCopy};
 
-/// Pieces of a backup that are written and not sent yet.
+/// Maximum number of backup chunks buffered for sending.
 const PIECES_MAX: usize = 4;
 
-/// Bytes of a piece.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Longest wait until all that is known to be committed is applied: under load the last entry often
-/// is not yet.
+/// Timeout for applying all committed entries; under load the last is often pending.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(5);
 
-/// Longest wait for whoever takes a backup, or sends one, to go on.
+/// Timeout for a stalled backup download or upload.
 const STALLED_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Administrator, path::BACKUP, backup, "The state of the cluster, with its secrets."),
-        post(Administrator, path::RESTORE, restore, "Founds the cluster from a backup.").streamed(),
+        get(Administrator, path::BACKUP, backup, "Downloads a cluster backup, including secrets."),
+        post(Administrator, path::RESTORE, restore, "Bootstraps the cluster from a backup.")
+            .streamed(),
     ]
 }
 
-/// Sends the state as of the last entry that this broker has applied, while it is written.
+/// Streams the replicated state as of this broker's last applied entry.
 async fn backup(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
@@ -57,7 +56,7 @@ async fn backup(
     let copy = match context.meta.copy_state() {
         Some(copy) if is_current => copy,
         _ => {
-            let message = "this broker has not caught up with the cluster: ask another one";
+            let message = "this broker has not caught up with the cluster: try another broker";
             return Err(Refusal::new(Reason::Unavailable, message));
         }
     };
@@ -80,9 +79,9 @@ async fn backup(
         let pieces = Pieces { pieces, handle, gathered: Vec::with_capacity(PIECE_BYTES) };
         let written = write(&copy, &header, pieces, turn);
         if let Err(error) = &written {
-            tracing::warn!(%error, "the backup was not written to its end");
+            tracing::warn!(%error, "cannot finish writing the backup");
         }
-        // Whoever took the backup may have gone.
+        // The client may have disconnected.
         let _ = end.send(written);
     });
     let stream = sent(received, ended);
@@ -94,12 +93,12 @@ async fn backup(
 /// One backup or restore at a time.
 fn take_turn(context: &AdminContext) -> Result<OwnedSemaphorePermit, Refusal> {
     context.backups.clone().try_acquire_owned().map_err(|_| {
-        Refusal::new(Reason::Overloaded, "another backup or restore is under way: wait for it")
+        Refusal::new(Reason::Overloaded, "another backup or restore is in progress: wait for it")
     })
 }
 
-/// The pieces, and behind them the error that writing ended with: it breaks the connection, so that
-/// nobody takes what was sent for a whole backup.
+/// Yields the chunks, then any write error. The error aborts the connection, so a partial backup
+/// cannot be mistaken for a complete one.
 fn sent(
     pieces: mpsc::Receiver<Bytes>,
     ended: oneshot::Receiver<io::Result<()>>,
@@ -125,7 +124,7 @@ fn write(
     writer.finish().map(drop)
 }
 
-/// Hands what is written to the connection, no faster than it takes it.
+/// A writer that passes chunks to the connection, with backpressure.
 struct Pieces {
     pieces: mpsc::Sender<Bytes>,
     handle: Handle,
@@ -139,7 +138,10 @@ impl Pieces {
         match self.handle.block_on(async { tokio::time::timeout(STALLED_MAX, sent).await }) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "nobody takes the backup")),
+            Err(_) => Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the client stopped reading the backup",
+            )),
         }
     }
 }
@@ -158,14 +160,14 @@ impl io::Write for Pieces {
     }
 }
 
-/// What may stand behind the path.
+/// Query parameters of a restore.
 #[derive(Debug, Default, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 struct RestoreOptions {
     allow_foreign: bool,
 }
 
-/// Founds the cluster on this empty broker, from a backup. Refused, it has changed nothing.
+/// Bootstraps the cluster on this empty broker. A rejected restore changes nothing.
 async fn restore(
     context: AdminContext,
     options: Result<Query<RestoreOptions>, axum::extract::rejection::QueryRejection>,
@@ -186,7 +188,7 @@ async fn restore(
     tracing::warn!(
         cluster_id = header.cluster_id,
         log_index = header.log_index,
-        "founding the cluster from a backup"
+        "bootstrapping the cluster from a backup"
     );
     let founded = context.meta.restore(state).await.map_err(|error| match error {
         MembershipError::AlreadyInitialised => has_state(),
@@ -200,8 +202,8 @@ async fn restore(
 }
 
 fn has_state() -> Refusal {
-    let message = "this broker has state already, which a backup would replace: a backup is \
-                   restored into the first broker of a new cluster (spec.foundedFrom: Backup)";
+    let message = "this broker already has state, which a restore would overwrite: restore into \
+        the first broker of a new cluster (spec.foundedFrom: Backup)";
     Refusal::new(Reason::AlreadyInitialised, message)
 }
 
@@ -225,7 +227,7 @@ async fn receive(
             Err(_) => {
                 let seconds = STALLED_MAX.as_secs();
                 let message =
-                    format!("no more of the backup has come for {seconds} seconds: send it again");
+                    format!("the backup upload stalled for {seconds} seconds: send it again");
                 return Err(Refusal::new(Reason::Timeout, message));
             }
         };
@@ -246,9 +248,8 @@ async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Refusal> {
     Process::blocking(work).await.map_err(|error| {
-        let message = format!(
-            "the backup can't be stored ({error}): the volume needs room for twice its size"
-        );
+        let message =
+            format!("cannot store the backup ({error}): it needs free space of twice its size");
         Refusal::new(Reason::Unavailable, message)
     })
 }
@@ -263,8 +264,8 @@ fn check_origin(
         return Ok(());
     }
     let message = format!(
-        "the backup is of cluster {}, this broker belongs to {own}: if its users, sessions and \
-         messages are to be this cluster's, ask again with ?allow_foreign=true",
+        "the backup is from cluster {}, but this broker belongs to {own}: to restore its users, \
+         sessions and messages anyway, retry with ?allow_foreign=true",
         header.cluster_id
     );
     Err(Refusal::new(Reason::ForeignBackup, message))

@@ -1,4 +1,4 @@
-//! The routes of bans.
+//! Routes that list, create and remove client bans.
 
 use std::cmp::Reverse;
 
@@ -17,9 +17,9 @@ use super::route::{Answer, Call, Route, get, post};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Viewer, path::BANS, list, "The bans in force."),
-        post(Operator, path::BANS, ban, "Bans a client identifier, user or address until a time."),
-        post(Operator, path::BANS_REMOVE, remove, "Ends a ban before its time."),
+        get(Viewer, path::BANS, list, "Lists active bans."),
+        post(Operator, path::BANS, ban, "Temporarily bans a client ID, user or address."),
+        post(Operator, path::BANS_REMOVE, remove, "Removes a ban."),
     ]
 }
 
@@ -55,12 +55,14 @@ async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged>
     Ok(Json(BanChanged { enforced: changed.enforced }))
 }
 
-/// The edit that stores a ban, and removes the lapsed ones.
+/// Builds the edit that stores a ban and removes expired bans.
 fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, Refusal> {
     let others = policy.all::<Ban>().filter(|ban| ban.name() != new.name());
     let (lapsed, holding): (Vec<_>, Vec<_>) = others.partition(|ban| ban.has_lapsed(now));
     if holding.len() >= RECORDS_MAX {
-        return Err(invalid(format!("there are {RECORDS_MAX} bans: remove one, or ban a network")));
+        return Err(invalid(format!(
+            "limit of {RECORDS_MAX} bans reached: remove one, or ban a network"
+        )));
     }
     let record = Record::of(new).map_err(|error| invalid(error.to_string()))?;
     let removals = lapsed.iter().map(|ban| RecordKey::of::<Ban>(ban.name()));

@@ -1,4 +1,4 @@
-//! Bindings of certificates to roles: a kind of record, and its routes.
+//! Certificate role bindings: the record type and its routes.
 
 use axum::Json;
 use broker_admin_api::AdminRole::Administrator;
@@ -14,7 +14,7 @@ use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, console};
 
-/// A [`CertificateBinding`] as brokers keep it. Unlike a request, it may have a newer broker's fields.
+/// A stored [`CertificateBinding`]. Unlike a request, it may have fields of newer versions.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Binding {
     pub(super) name: String,
@@ -30,25 +30,27 @@ impl Kind for Binding {
 
     fn validate(&self) -> Result<(), String> {
         if self.name == OPERATOR_COMMON_NAME {
-            Err(format!("name: {OPERATOR_COMMON_NAME} is the operator, which needs every right"))
+            Err(format!("name: {OPERATOR_COMMON_NAME} is the operator, which needs full access"))
         } else if self.name.starts_with(TOKEN_PREFIX) {
-            Err("name: a binding limits no token; revoke the token instead".to_owned())
+            Err("name: bindings do not apply to tokens; revoke the token instead".to_owned())
         } else if is_common_name(&self.name) {
             Ok(())
         } else {
-            Err(format!("name: give 1 to {COMMON_NAME_BYTES_MAX} bytes without control characters"))
+            Err(format!(
+                "name: must be 1 to {COMMON_NAME_BYTES_MAX} bytes without control characters"
+            ))
         }
     }
 }
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Administrator, path::BINDINGS, list, "The bindings of names to roles."),
+        get(Administrator, path::BINDINGS, list, "Lists role bindings."),
         post(
             Administrator,
             path::BINDINGS,
             set,
-            "Limits the certificates and sessions of one name.",
+            "Limits the role of a name's certificates and sessions.",
         ),
         post(Administrator, path::BINDINGS_REMOVE, remove, "Removes a binding."),
     ]

@@ -1,4 +1,4 @@
-//! Decides who calls the admin API, and in which role. Pure.
+//! Determines the identity and role of an admin API caller. Pure.
 
 use std::net::IpAddr;
 
@@ -14,10 +14,10 @@ use super::login::{Basis, Source};
 use super::token::Token;
 use broker_tls::{common_name, subject_name};
 
-/// Begins the name of a caller with a token.
+/// Name prefix of callers that authenticate with a token.
 pub(super) const TOKEN_PREFIX: &str = "token:";
 
-/// A caller that was let in.
+/// An authenticated caller.
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) name: String,
@@ -37,40 +37,38 @@ impl Caller {
     }
 }
 
-/// The reasons why a request is not let in.
+/// The reason a request is denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denial {
     #[error(
-        "log in to the console, show a client certificate of the cluster's admin intermediate \
-         (Secret <cluster>-admin), or send `Authorization: Bearer TOKEN`"
+        "log in to the console, present a client certificate from the cluster's admin intermediate \
+         CA (Secret <cluster>-admin), or send `Authorization: Bearer TOKEN`"
     )]
     NoProof,
-    #[error("the token is wrong or revoked, or this broker has not caught up with its cluster")]
+    #[error("the token is invalid or revoked, or this broker has not caught up with its cluster")]
     WrongToken,
-    #[error(
-        "the link is wrong, used or expired, or the broker that made it is down: get a new one"
-    )]
+    #[error("the link is invalid, used or expired, or its issuing broker is down: get a new one")]
     WrongLink,
-    #[error("the name or the password is wrong")]
+    #[error("incorrect username or password")]
     WrongPassword,
     #[error("too many logins have failed: wait a minute, or use a link or a token")]
     TooManyFailures,
     #[error("the session has ended: log in again")]
     SessionEnded,
-    #[error("a page of another origin has sent this request: use the console's own page")]
+    #[error("cross-origin request rejected: use the console's own page")]
     ForeignPage,
-    #[error("a login, and a change with a cookie, need the header `X-Dunlin-Console: 1`")]
+    #[error("logins and cookie-authenticated changes require the header `X-Dunlin-Console: 1`")]
     NoConsoleHeader,
     #[error("the {0} has expired: get a new one")]
     Expired(&'static str),
     #[error("the certificate is for another cluster")]
     OtherCluster,
     #[error(
-        "the certificate names an unknown role: use the OU dunlin:viewer, dunlin:operator or \
+        "the certificate specifies an unknown role: use the OU dunlin:viewer, dunlin:operator or \
          dunlin:administrator"
     )]
     UnknownRole,
-    #[error("a binding locks this name out: ask an administrator")]
+    #[error("a role binding denies access to this name: ask an administrator")]
     LockedOut,
     #[error("this needs the role {needed}, and you have the role {held}")]
     TooLow { held: AdminRole, needed: AdminRole },
@@ -96,10 +94,10 @@ impl Denial {
     }
 }
 
-/// The name that a request claims, and the role that it proves.
+/// A request's claimed name and authenticated role.
 #[derive(Debug)]
 pub(super) struct Claim {
-    /// Empty unless a certificate or a record has it: any other text could be a secret.
+    /// Empty unless it comes from a certificate or record: other text could be a secret.
     pub(super) name: String,
     pub(super) role: Result<AdminRole, Denial>,
     pub(super) basis: Basis,
@@ -110,7 +108,7 @@ impl Claim {
         Self { name: String::new(), role: Err(denial), basis: Basis::default() }
     }
 
-    /// The claim of the header `Authorization`. `now` is in Unix seconds.
+    /// Authenticates an `Authorization` header. `now` is in Unix seconds.
     pub(super) fn of_header(header: Option<&str>, policy: &Policy, now: i64) -> Self {
         match header.and_then(|header| header.split_once(' ')) {
             Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => {
@@ -120,7 +118,7 @@ impl Claim {
         }
     }
 
-    /// The claim of a token's text. `now` is in Unix seconds.
+    /// Authenticates a token. `now` is in Unix seconds.
     pub(super) fn of_token(text: &str, policy: &Policy, now: i64) -> Self {
         let Some(token) = Token::name_in(text).and_then(|name| policy.get::<Token>(name)) else {
             return Self::nameless(Denial::WrongToken);
@@ -134,14 +132,14 @@ impl Claim {
         Self { name: format!("{TOKEN_PREFIX}{}", token.summary.name), role, basis }
     }
 
-    /// The proven role, if it includes `needed`.
+    /// The authenticated role, if it includes `needed`.
     pub(super) fn at_least(&self, needed: AdminRole) -> Result<AdminRole, Denial> {
         let held = self.role?;
         if held >= needed { Ok(held) } else { Err(Denial::TooLow { held, needed }) }
     }
 }
 
-/// The facts of a certificate whose chain TLS has checked.
+/// Fields of a client certificate whose chain TLS has verified.
 #[derive(Debug)]
 pub(super) struct Certificate {
     name: String,
@@ -155,7 +153,7 @@ impl Certificate {
     pub(super) fn read(der: &CertificateDer<'_>, cluster_id: &str) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let subject = parsed.subject();
-        // A value that is no proper text must not hide a role.
+        // A malformed string must not hide a role.
         let text = |part: &AttributeTypeAndValue<'_>| match name::text(part) {
             Some(text) => text.replace('\0', ""),
             None => String::from_utf8_lossy(part.as_slice()).replace('\0', ""),
@@ -173,7 +171,7 @@ impl Certificate {
         Some(Self { name, role, not_after: parsed.validity().not_after.timestamp() })
     }
 
-    /// Its claim at `now`, in Unix seconds. A connection outlives neither it nor a new binding.
+    /// Authenticates at `now` (Unix seconds), so expiry and new bindings affect open connections.
     pub(super) fn claim(&self, policy: &Policy, now: i64) -> Claim {
         let role = self.role.and_then(|own| match now > self.not_after {
             true => Err(Denial::Expired("certificate")),
@@ -184,12 +182,12 @@ impl Certificate {
     }
 }
 
-/// What a binding of this name leaves of a role.
+/// Caps a role by the binding for this name.
 pub(super) fn bound(name: &str, own: AdminRole, policy: &Policy) -> Result<AdminRole, Denial> {
     if policy.records().get(&RecordKey::of::<Binding>(name)).is_none() {
         return Ok(own);
     }
-    // A binding to a role that only newer brokers know locks out, too.
+    // A binding to a role from a newer version also denies access.
     let limit = policy.get::<Binding>(name).and_then(|binding| binding.role);
     limit.map(|limit| own.min(limit)).ok_or(Denial::LockedOut)
 }

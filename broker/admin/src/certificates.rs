@@ -1,4 +1,4 @@
-//! The certificates of all brokers and of their connected clients, by expiry.
+//! Route that lists broker and connected client certificates by expiry.
 
 use std::sync::Arc;
 
@@ -23,11 +23,11 @@ use broker_tls::{Glance, TlsStore, summary};
 
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
 
-/// The order of one broker's rows: the expiry, then the worker and its slot, or the file's number.
+/// Sort key within a broker: expiry, then worker and slot, or file index.
 type Position = (i64, Option<u8>, usize);
 
 pub(super) fn routes() -> Vec<Route> {
-    let summary = "The certificates of brokers and connected clients, the soonest expiry first.";
+    let summary = "Lists broker and connected client certificates, earliest expiry first.";
     vec![post(Viewer, path::CERTIFICATES_LIST, list, summary)]
 }
 
@@ -41,7 +41,7 @@ async fn list(
     let limit = paging::limit(query.limit)?;
     let parts = everywhere(&context, &actor, Certificates(query)).await?;
     Ok(Json(parts.joined(|given| {
-        // The parts come by broker, and the sort keeps that order among equals.
+        // Results are ordered by broker, and the stable sort preserves that for ties.
         let mut rows: Vec<_> = given.into_values().flatten().collect();
         rows.sort_by_key(|(position, _)| *position);
         let next = paging::cut(&mut rows, limit, |(position, row)| (*position, row.broker.clone()));
@@ -50,7 +50,7 @@ async fn list(
     })))
 }
 
-/// A page of a broker's rows, and one more.
+/// Peer query for a page of certificates, plus one row.
 #[derive(Serialize, Deserialize)]
 struct Certificates(CertificateQuery);
 
@@ -81,7 +81,7 @@ impl Question for Certificates {
     }
 }
 
-/// The first certificates of a worker's clients. The worker only copies them, in short steps.
+/// The first client certificates of a worker, which only copies them, in small batches.
 async fn of_clients(
     worker: &WorkerHandle,
     search: &Arc<Search>,

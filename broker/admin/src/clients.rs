@@ -31,13 +31,18 @@ static SEARCHERS: Semaphore = Semaphore::const_new(SEARCHERS_MAX);
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Viewer, path::CLIENTS_LIST, list, "A page of this broker's clients."),
-        post(Viewer, path::CLIENTS_DESCRIBE, describe, "One session, as this broker knows it."),
-        post(Operator, path::CLIENTS_DISCONNECT, disconnect, "Ends a connection to this broker."),
-        post(Viewer, path::ALL_CLIENTS_LIST, list_all, "A page of the cluster's clients."),
-        post(Viewer, path::ALL_CLIENTS_DESCRIBE, describe_any, "One session, wherever it is."),
-        post(Operator, path::ALL_CLIENTS_DISCONNECT, disconnect_any, "Ends any connection."),
-        post(Operator, path::CLIENTS_DELETE, delete, "Ends a session and its connection."),
+        post(Viewer, path::CLIENTS_LIST, list, "Lists this broker's clients."),
+        post(Viewer, path::CLIENTS_DESCRIBE, describe, "Describes a session on this broker."),
+        post(Operator, path::CLIENTS_DISCONNECT, disconnect, "Disconnects a local client."),
+        post(Viewer, path::ALL_CLIENTS_LIST, list_all, "Lists the cluster's clients."),
+        post(
+            Viewer,
+            path::ALL_CLIENTS_DESCRIBE,
+            describe_any,
+            "Describes a session on any broker.",
+        ),
+        post(Operator, path::ALL_CLIENTS_DISCONNECT, disconnect_any, "Disconnects any client."),
+        post(Operator, path::CLIENTS_DELETE, delete, "Disconnects and deletes a session."),
     ]
 }
 
@@ -50,7 +55,7 @@ pub(super) fn questions() -> Vec<Served> {
     ]
 }
 
-/// A page of the sessions that a broker's workers have.
+/// Peer query for a page of the sessions on a broker's workers.
 #[derive(Serialize, Deserialize)]
 struct List(ClientQuery);
 
@@ -67,7 +72,7 @@ impl Question for List {
     }
 }
 
-/// Asks for one step at a time, so that the worker's clients are served in between.
+/// Scans in batches, so that the worker serves its clients in between.
 pub(super) async fn list_of(
     workers: &[WorkerHandle],
     query: &ClientQuery,
@@ -77,7 +82,7 @@ pub(super) async fn list_of(
     Ok(merged(query, pages.into_iter().map(ClientPage::finish)))
 }
 
-/// The durable sessions without a connection. Every broker has all of them, so only one is asked.
+/// Lists offline durable sessions. They are replicated, so no peer is queried.
 async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<ClientList, Refusal> {
     if !query.offline_durable || query.connected == Some(true) {
         return Ok(ClientList::default());
@@ -123,7 +128,7 @@ async fn list_all(Call(context, actor, body): Call<ClientQuery>) -> Answer<Gathe
     Ok(Json(parts.joined(|given| merged(&query, given.into_values().chain([offline])))))
 }
 
-/// The session with this Client Identifier, if one of a broker's workers has it.
+/// Peer query for the session with this client ID.
 #[derive(Serialize, Deserialize)]
 struct Describe(String);
 
@@ -146,12 +151,12 @@ impl Question for Describe {
     }
 }
 
-/// A client that moves may be seen twice.
+/// A client that is moving between brokers may be reported twice.
 fn connected_first(found: impl IntoIterator<Item = Option<ClientDetail>>) -> Option<ClientDetail> {
     found.into_iter().flatten().max_by_key(|detail| detail.summary.connected_at)
 }
 
-/// The durable session, as this broker's copy of the state has it.
+/// Reads the durable session from the local replica.
 async fn stored(
     context: &AdminContext,
     client_id: String,
@@ -181,7 +186,7 @@ async fn describe_any(
     Ok(Json(found))
 }
 
-/// Ends a connection. The broker that has it says so, and writes the audit entry.
+/// Peer query that disconnects a client. The broker that hosts it confirms and audits this.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Disconnect(pub(super) DisconnectRequest);
 
@@ -219,15 +224,15 @@ async fn disconnect_any(
     Ok(Json(parts.joined(|given| Disconnected { disconnected: given.values().any(|had| *had) })))
 }
 
-/// Ends a client's connection to a broker, and its session in that broker's memory.
+/// Peer query that disconnects a client and deletes its in-memory session.
 #[derive(Serialize, Deserialize)]
 struct Delete(String);
 
-/// What a broker had of a session.
+/// The session state that a broker found.
 #[derive(Serialize, Deserialize)]
 struct Had {
     in_memory: bool,
-    /// Every broker says it, since the copy of the one that is asked may be behind.
+    /// Reported by every broker, because the coordinating broker's replica may lag.
     durable: bool,
 }
 
@@ -247,7 +252,7 @@ async fn delete(
     Call(context, actor, body): Call<ClientRequest>,
 ) -> Answer<Gathered<SessionDeleted>> {
     let ClientRequest { client_id } = body;
-    // The task goes on if the caller hangs up, so no deletion lacks its audit entry.
+    // The task survives a caller disconnect, so every deletion is audited.
     let task = tokio::spawn(async move {
         let parts = everywhere(&context, &actor, Delete(client_id.clone())).await?;
         let is_durable = parts.given.values().any(|had| had.durable);
@@ -264,7 +269,7 @@ async fn delete(
     task.await?
 }
 
-/// Ends a durable session. A connection that has it by then is closed, also by an older broker.
+/// Deletes a durable session. Any attached connection is closed, even on an older broker.
 async fn discard(context: &AdminContext, client_id: &str) -> Result<(), Refusal> {
     let mut operation = Vec::new();
     let _ = Operation::Discard { client_id }.encode(&mut operation);

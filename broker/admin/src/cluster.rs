@@ -1,4 +1,4 @@
-//! `GET /v1/cluster` and `GET /v1/shards`: for people and their tools.
+//! Cluster inspection routes: `GET /v1/cluster` and `GET /v1/shards`.
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
@@ -9,13 +9,13 @@ use super::AdminContext;
 use super::route::{Answer, Route, get};
 use broker_cluster::meta::{MetaMember, MetaRole, MetaStatus};
 
-/// The group that carries all shards.
+/// The Raft group that holds all shards.
 const META: &str = "meta";
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Viewer, path::CLUSTER, cluster, "The members of the cluster."),
-        get(Viewer, path::SHARDS, shards, "The replicated state in numbers."),
+        get(Viewer, path::CLUSTER, cluster, "Lists the cluster members."),
+        get(Viewer, path::SHARDS, shards, "Returns replicated state statistics."),
     ]
 }
 
@@ -63,7 +63,7 @@ async fn shards(context: AdminContext) -> Answer<ShardsView> {
     let meta = context.meta.status();
     let leader = meta.leader.map(|leader| NodeId(leader.0));
     let state = context.meta.state();
-    // Many sessions take their time, which is not this thread's.
+    // Scanning many sessions would block this thread.
     let looked = spawn_blocking(move || {
         let shards = (0..).zip(state.sessions().shard_totals());
         shards

@@ -1,4 +1,4 @@
-//! Changes the records that the admin API owns. Each change waits until the brokers enforce it.
+//! Edits records owned by the admin API, and waits until the brokers enforce each change.
 
 use broker_admin_api::{Reason, RoleChanged};
 use broker_policy::{Edit, Policy, Record, RecordKey};
@@ -8,10 +8,10 @@ use broker_records::{Actor, Kind, Owner};
 use super::AdminContext;
 use super::refusal::Refusal;
 
-/// Records of one kind. A further one is refused.
+/// Maximum number of records per kind.
 pub(super) const RECORDS_MAX: usize = 1_000;
 
-/// Stores a record. `may_replace` judges an older one of its name.
+/// Stores a record. `may_replace` decides whether an existing one is overwritten.
 pub(super) async fn put<K: Kind>(
     context: &AdminContext,
     actor: &Actor,
@@ -24,14 +24,17 @@ pub(super) async fn put<K: Kind>(
         if let Some(old) = policy.get(new.name()) {
             may_replace(old)?;
         } else if policy.all::<K>().count() >= RECORDS_MAX {
-            return Err(invalid(format!("there are {RECORDS_MAX} {}s: remove one first", K::KIND)));
+            return Err(invalid(format!(
+                "limit of {RECORDS_MAX} {}s reached: remove one first",
+                K::KIND
+            )));
         }
         Ok(Edit::new(Owner::Console).put(record.clone()))
     };
     commit(context, actor, plan).await
 }
 
-/// Removes a record. A missing one is refused, so that a typo doesn't pass for a revocation.
+/// Removes a record. Fails if it is missing, so a typo is not mistaken for a revocation.
 pub(super) async fn remove<K: Kind>(
     context: &AdminContext,
     actor: &Actor,
@@ -40,12 +43,12 @@ pub(super) async fn remove<K: Kind>(
     let key = RecordKey::of::<K>(name);
     let plan = |policy: &Policy| match policy.records().get(&key) {
         Some(_) => Ok(Edit::new(Owner::Console).remove(key.clone())),
-        None => Err(invalid(format!("there is no {} {:?}: see their list", K::KIND, cut(name)))),
+        None => Err(invalid(format!("there is no {} {:?}: check the name", K::KIND, cut(name)))),
     };
     commit(context, actor, plan).await
 }
 
-/// Commits the edit of a plan that may refuse.
+/// Commits the edit that a fallible plan returns.
 pub(super) async fn commit(
     context: &AdminContext,
     actor: &Actor,

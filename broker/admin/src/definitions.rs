@@ -1,4 +1,4 @@
-//! What a rule, a sink or a bridge does. Only chosen fields leave, so no later secret slips out.
+//! Route for integration definitions. Fields are allowlisted, so new secrets cannot leak.
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
@@ -15,7 +15,7 @@ use super::route::{Answer, Call, Route, post};
 use super::rule_trial::{self, with_rule};
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![post(Viewer, path::INTEGRATIONS_READ, read, "What a rule, a sink or a bridge does.")]
+    vec![post(Viewer, path::INTEGRATIONS_READ, read, "Returns an integration's definition.")]
 }
 
 async fn read(Call(context, _, body): Call<IntegrationName>) -> Answer<IntegrationDefinition> {
@@ -91,7 +91,7 @@ fn crossing(topic: &BridgeTopic) -> String {
         Direction::In => "in",
         Direction::Both => "both",
     };
-    let there = if local == remote { String::new() } else { format!(" (there: {remote})") };
+    let there = if local == remote { String::new() } else { format!(" (remote: {remote})") };
     format!("{direction}: {local}{there}")
 }
 

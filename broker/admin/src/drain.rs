@@ -1,4 +1,4 @@
-//! A drain, as it is asked for and told of.
+//! Routes that start and stop a drain and report its progress.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use broker_services::audit::acted;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Viewer, path::DRAIN, status, "The progress of a drain."),
-        post(Operator, path::DRAIN, begin, "Moves all of this broker's clients away."),
+        get(Viewer, path::DRAIN, status, "Returns the drain progress."),
+        post(Operator, path::DRAIN, begin, "Drains all clients from this broker."),
     ]
 }
 
@@ -31,9 +31,9 @@ async fn begin(Call(context, actor, request): Call<DrainRequest>) -> Answer<Drai
         draining = request.enabled,
         clients_per_second = request.clients_per_second,
         requested_by = request.requested_by,
-        "drain asked for"
+        "drain requested"
     );
-    // The hub closes the gate and has the workers move their clients.
+    // The hub stops admitting clients and instructs the workers to drain.
     if context.hub.drain().send_replace(drain).is_some() != request.enabled {
         let deed = if request.enabled { "began" } else { "ended" };
         acted(Note::action(actor, format!("{deed} a drain of {}", context.links.name())));
@@ -45,7 +45,6 @@ async fn status(context: AdminContext) -> Json<DrainStatus> {
     Json(read(&context))
 }
 
-/// How far it has come.
 pub(super) fn read(context: &AdminContext) -> DrainStatus {
     let connections = context.workers.iter().map(|w| w.counters.read().engine.connections).sum();
     let drain = context.hub.drain().borrow();
@@ -68,7 +67,10 @@ pub(super) fn check_rate(rate: u32) -> Result<(), Refusal> {
     if (1..=max).contains(&rate) {
         return Ok(());
     }
-    Err(Refusal::new(Reason::InvalidField, format!("clients_per_second {rate}: give 1 to {max}")))
+    Err(Refusal::new(
+        Reason::InvalidField,
+        format!("clients_per_second {rate}: must be 1 to {max}"),
+    ))
 }
 
 fn check(request: &DrainRequest) -> Result<(), Refusal> {
@@ -81,7 +83,7 @@ fn check(request: &DrainRequest) -> Result<(), Refusal> {
         let Some(text) = text else { continue };
         if text.is_empty() || text.len() > bytes_max || text.chars().any(char::is_control) {
             return invalid(format!(
-                "{field}: give 1 to {bytes_max} bytes without control characters, or leave it out"
+                "{field}: if set, must be 1 to {bytes_max} bytes without control characters"
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! Checks the role of every request, before its body is read.
+//! Middleware that checks the caller's role before the request body is read.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -24,14 +24,14 @@ pub(super) struct Peer {
     /// `None` on the Unix socket.
     pub(super) address: Option<IpAddr>,
     pub(super) proof: Option<Proof>,
-    /// Told when a request is let in.
+    /// Notified when a request is authorised.
     pub(super) is_proven: Notify,
 }
 
-/// What a connection has proved before its first request.
+/// Connection-level credentials, established before the first request.
 pub(super) enum Proof {
     Certificate(Certificate),
-    /// The number of a user who owns the broker's files, or of root.
+    /// The UID of root or of the owner of the broker's files.
     User(u32),
 }
 
@@ -40,7 +40,7 @@ impl Peer {
         Arc::new(Self { address, proof, is_proven: Notify::new() })
     }
 
-    /// A proof decides alone. This broker's copy of the records needs no quorum.
+    /// Connection credentials take precedence. Reading the local replica needs no quorum.
     pub(super) fn claim(&self, records: &Records, authorization: Option<&str>) -> Claim {
         let (policy, now) = (records.current(), jiff::Timestamp::now().as_second());
         match &self.proof {
@@ -53,8 +53,8 @@ impl Peer {
         }
     }
 
-    /// A cookie counts where neither the connection nor a known token names the caller. A proxy may
-    /// send an `Authorization` of its own.
+    /// Falls back to the cookie if neither the connection nor a known token identifies the caller.
+    /// A proxy may send its own `Authorization`.
     async fn claim_of(
         &self,
         context: &AdminContext,
@@ -66,7 +66,7 @@ impl Peer {
         if self.proof.is_none() && claim.name.is_empty() {
             return login::claim_of_cookie(context, headers, is_change).await.unwrap_or(claim);
         }
-        // A browser shows its certificate for any page.
+        // Browsers present their certificate on cross-origin requests too.
         if is_change && login::is_foreign(headers) {
             claim.role = Err(Denial::ForeignPage);
         }
@@ -74,16 +74,16 @@ impl Peer {
     }
 }
 
-/// The demand of one route.
+/// The access requirement of one route.
 #[derive(Clone)]
 pub(super) struct Guard {
     pub(super) context: AdminContext,
     pub(super) needed: AdminRole,
-    /// The audit gets this pattern, since a stranger chooses the text of the real path.
+    /// The route pattern, audited instead of the actual path, which is untrusted input.
     pub(super) path: Arc<str>,
 }
 
-/// Gives the handler its [`Caller`] and [`broker_records::Actor`], or refuses and tells the audit.
+/// Passes [`Caller`] and [`broker_records::Actor`] to the handler, or audits a denial.
 pub(super) async fn check(
     State(guard): State<Guard>,
     Extension(peer): Extension<Arc<Peer>>,
@@ -94,7 +94,7 @@ pub(super) async fn check(
     let claim = peer.claim_of(&guard.context, headers, is_change).await;
     let role = claim.at_least(guard.needed).map_err(|denial| {
         let message = denial.to_string();
-        // The page asks who it is before it offers the login.
+        // The console queries its identity before it shows the login form.
         let is_greeting = denial == Denial::NoProof
             && &*guard.path == path::WHOAMI
             && headers.contains_key(CONSOLE_HEADER);

@@ -1,9 +1,8 @@
-//! The admin API: HTTPS for the operator, for probes and for Prometheus. Of a broker that stands
-//! alone: numbers and health, in plain HTTP.
+//! The admin API: HTTPS for the operator, probes and Prometheus. A stand-alone broker serves
+//! metrics and health checks over plain HTTP.
 //!
-//! IO, on the main thread. What it reads are shared handles (the meta group, the links,
-//! counters); what it changes goes through the meta group's log or the hub. Paths and bodies are
-//! those of `broker_admin_api`.
+//! IO, on the main thread. Reads use shared handles (Raft group, peer links, counters); changes go
+//! through the Raft log or the hub. `broker_admin_api` defines the paths and bodies.
 
 mod access;
 mod audit;
@@ -73,7 +72,7 @@ pub use rights::{FileTerms, RightsFiles};
 pub use serve::{ADMIN_CONNECTIONS_MAX, Frontend, serve_console};
 pub use socket::{serve_socket, socket_path};
 
-/// Binds the admin listener and serves in a task of `tasks`; gives the address.
+/// Binds the admin listener, serves it in `tasks` and returns its address.
 ///
 /// # Errors
 /// The address can't be bound.
@@ -90,8 +89,8 @@ pub async fn start(
     Ok(address)
 }
 
-/// Binds a listener for numbers and health alone, in plain HTTP, and serves in a task of `tasks`;
-/// gives the address.
+/// Binds a plain HTTP listener for metrics and health checks, serves it in `tasks` and returns its
+/// address.
 ///
 /// # Errors
 /// The address can't be bound.
@@ -119,7 +118,7 @@ async fn bind(listen: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     Ok((listener, address))
 }
 
-/// What all listeners of the admin API share.
+/// Creates the context shared by all admin API listeners.
 #[must_use]
 pub fn context(parts: AdminParts) -> AdminContext {
     let started_at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();

@@ -1,4 +1,4 @@
-//! Steps of the membership and of leadership, as they are asked for.
+//! Routes for Raft membership changes and leadership transfer.
 
 use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Operator};
@@ -28,11 +28,11 @@ fn core(node: NodeId) -> CoreNodeId {
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Operator, path::TRANSFER, transfer, "Moves leadership."),
-        post(Administrator, path::BOOTSTRAP, bootstrap, "Founds the cluster on this broker."),
-        post(Administrator, path::LEARNERS, add_learner, "Adds a member without a vote."),
-        post(Administrator, path::VOTERS, promote, "Gives a member a vote."),
-        post(Administrator, path::DEMOTE, demote, "Takes a member's vote."),
+        post(Operator, path::TRANSFER, transfer, "Transfers Raft leadership."),
+        post(Administrator, path::BOOTSTRAP, bootstrap, "Bootstraps the cluster here."),
+        post(Administrator, path::LEARNERS, add_learner, "Adds a Raft learner."),
+        post(Administrator, path::VOTERS, promote, "Promotes a learner to voter."),
+        post(Administrator, path::DEMOTE, demote, "Demotes a voter to learner."),
         post(Administrator, path::REMOVE, remove, "Removes a member."),
     ]
 }
@@ -49,7 +49,7 @@ async fn bootstrap(Call(context, _, request): Call<BootstrapRequest>) -> Answer<
         let message = format!("node_id {}: this broker is {this}", request.node_id);
         return Err(Refusal::new(Reason::InvalidField, message));
     }
-    tracing::info!(node_id = %this, "founding the cluster");
+    tracing::info!(node_id = %this, "bootstrapping the cluster");
     Ok(changed(&context.meta.bootstrap().await?))
 }
 
@@ -62,13 +62,13 @@ async fn add_learner(
 }
 
 async fn promote(Call(context, _, request): Call<PromoteRequest>) -> Answer<MembershipChanged> {
-    tracing::info!(node_id = %request.node_id, "giving a learner its vote");
+    tracing::info!(node_id = %request.node_id, "promoting a learner to voter");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     Ok(changed(&context.meta.promote(node, expected).await?))
 }
 
 async fn demote(Call(context, actor, request): Call<DemoteRequest>) -> Answer<MembershipChanged> {
-    tracing::info!(node_id = %request.node_id, "taking a voter's vote");
+    tracing::info!(node_id = %request.node_id, "demoting a voter to learner");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     let status = context.meta.demote(node, expected).await?;
     acted(Note::action(actor, format!("took the vote of the member {node}")));
@@ -87,7 +87,7 @@ async fn transfer(
     Call(context, actor, request): Call<TransferRequest>,
 ) -> Answer<TransferAccepted> {
     let to = context.meta.transfer_leader(request.to.map(core)).await?;
-    tracing::info!(node_id = %to, "handing leadership over");
+    tracing::info!(node_id = %to, "transferring leadership");
     acted(Note::action(actor, format!("handed leadership to the member {to}")));
     Ok(Json(TransferAccepted { to: NodeId(to.0) }))
 }

@@ -1,4 +1,4 @@
-//! A move of some clients, as it is asked for, paced and told of.
+//! Moves some clients to other brokers at a limited rate, and reports progress.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -19,7 +19,7 @@ use super::workers::command;
 use broker_services::audit::acted;
 use broker_services::pacing::Portions;
 
-/// The moves of this process. One is under way at most.
+/// Client move state. At most one move is in progress.
 #[derive(Debug, Default)]
 pub(super) struct Moves {
     task: Mutex<Option<JoinHandle<()>>>,
@@ -35,7 +35,7 @@ async fn begin(Call(context, actor, mut request): Call<MoveRequest>) -> Answer<M
     check_rate(request.clients_per_second)?;
     if let Some(note) = request.note.take() {
         if note.len() > MoveRequest::NOTE_BYTES_MAX {
-            let message = format!("note: give at most {} bytes", MoveRequest::NOTE_BYTES_MAX);
+            let message = format!("note: must be at most {} bytes", MoveRequest::NOTE_BYTES_MAX);
             return Err(Refusal::new(Reason::InvalidField, message));
         }
         *lock(&context.moves.note) = Some(note);
@@ -44,7 +44,7 @@ async fn begin(Call(context, actor, mut request): Call<MoveRequest>) -> Answer<M
         (&request, context.links.name());
     let was_moving = read(&context).moving;
     if *clients > 0 {
-        tracing::info!(clients, clients_per_second, force, "a move of clients is asked for");
+        tracing::info!(clients, clients_per_second, force, "client move requested");
         let how = if *force { ", by force" } else { "" };
         acted(Note::action(actor, format!("began to move {clients} clients from {name}{how}")));
     } else if was_moving {
@@ -67,9 +67,9 @@ pub(super) fn read(context: &AdminContext) -> MoveStatus {
     }
 }
 
-/// Asks the workers in turn for short steps, so that their other clients are served in between.
+/// Visits the workers round-robin in small batches, so other clients are served in between.
 async fn run(context: AdminContext, request: MoveRequest) {
-    // Each worker comes with the number of its places that were looked at.
+    // Each worker is paired with the number of slots already scanned.
     let mut turns: VecDeque<_> = context.workers.iter().map(|worker| (worker, 0)).collect();
     let mut left = usize::try_from(request.clients).unwrap_or(usize::MAX);
     let (mut portions, mut interval) = (Portions::default(), Portions::interval());

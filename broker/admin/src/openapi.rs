@@ -1,5 +1,5 @@
-//! The OpenAPI document. It follows from the table of routes and the signatures of their handlers, so
-//! it can't differ from them.
+//! Generates the OpenAPI document from the route table and the handler signatures, so it always
+//! matches them.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, Request};
@@ -19,7 +19,7 @@ use super::route::{Body, Call, Route};
 pub fn openapi() -> Value {
     let settings = SchemaSettings::draft2020_12()
         .with(|settings| settings.definitions_path = "/components/schemas".into());
-    // A request may leave out what an answer always has, so they share no schema.
+    // Requests may omit fields that responses always have, so they share no schema.
     let inline = settings.clone().with(|settings| settings.inline_subschemas = true);
     let mut requests = inline.into_generator();
     let mut answers = settings.for_serialize().into_generator();
@@ -28,7 +28,7 @@ pub fn openapi() -> Value {
         let operation = Operation::of(&route, &mut requests, &mut answers);
         paths[route.path][route.method.as_str().to_lowercase()] = operation;
     }
-    let error = json!({"description": "A refusal.", "content": content::<ErrorBody>(&mut answers)});
+    let error = json!({"description": "An error.", "content": content::<ErrorBody>(&mut answers)});
     json!({
         "openapi": "3.1.0",
         "info": {"title": "Dunlin's admin API", "version": "1", "license": {"name": "Apache-2.0"}},
@@ -45,7 +45,7 @@ pub fn openapi() -> Value {
     })
 }
 
-/// The description of one route, while it is written.
+/// Builder for one route's description.
 pub(super) struct Operation<'a> {
     path: &'static str,
     value: Value,
@@ -73,7 +73,7 @@ impl<'a> Operation<'a> {
     }
 
     fn answer(&mut self, content: Value) {
-        self.value["responses"]["200"] = json!({"description": "The answer.", "content": content});
+        self.value["responses"]["200"] = json!({"description": "Success.", "content": content});
     }
 }
 
@@ -186,6 +186,6 @@ impl Output for Response {
 
 impl Output for Redirect {
     fn describe(operation: &mut Operation<'_>) {
-        operation.value["responses"]["303"] = json!({"description": "Where the browser goes on."});
+        operation.value["responses"]["303"] = json!({"description": "A browser redirect."});
     }
 }

@@ -1,4 +1,4 @@
-//! The running parts of a broker, which the admin API and the metrics look at.
+//! Handles to the broker components that the admin API and metrics read.
 
 use std::sync::Arc;
 
@@ -13,45 +13,45 @@ use broker_kinds::Kinds;
 use broker_services::login::Logins;
 use broker_services::totals::Totals;
 
-/// What the admin API and the metrics are started with.
+/// Dependencies of the admin API and metrics.
 #[derive(Clone)]
 pub struct AdminParts {
-    /// The configuration, with the limits that follow from the memory budget.
+    /// The configuration, with limits derived from the memory budget.
     pub config: Arc<broker_config::Config>,
     /// Version of the binary.
     pub version: &'static str,
-    /// Who this broker is.
+    /// This broker's identity.
     pub identity: Identity,
     /// SHA-256 of the configuration file, lower-case hexadecimal.
     pub config_digest: String,
     /// Certificates in use.
     pub tls: Arc<TlsStore>,
-    /// Consensus.
+    /// The Raft group.
     pub meta: MetaGroup,
-    /// The other brokers.
+    /// Peer links.
     pub links: Links,
     /// The hub.
     pub hub: Hub,
-    /// What all brokers do together.
+    /// Cluster-wide totals.
     pub totals: Totals,
-    /// The turns of the `cluster` thread.
+    /// Event-loop latency of the `cluster` thread.
     pub turns: Arc<broker_process::latency::Turns>,
     /// The workers.
     pub workers: Arc<[WorkerHandle]>,
     /// The listeners' counters.
     pub listeners: Vec<(String, Arc<ListenerCounters>)>,
-    /// Connections of the process, by what limits them.
+    /// Connection counts and limits.
     pub admission: Arc<Admission>,
     /// The memory budget.
     pub memory: Arc<MemoryCounters>,
-    /// Whether clients may come in.
+    /// Whether the broker accepts clients.
     pub gate: Gate,
-    /// Sources of identity.
+    /// Identity providers.
     pub logins: Arc<Logins>,
-    /// The counters of publishing by HTTP.
+    /// HTTP publishing counters.
     pub http: Arc<broker_services::http::PublishCounters>,
     /// Integrations, schemas, extensions and streams.
     pub kinds: Kinds,
-    /// The policy files of a broker that stands alone.
+    /// The policy files of a stand-alone broker.
     pub files: Option<Arc<dyn crate::RightsFiles>>,
 }

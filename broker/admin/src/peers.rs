@@ -1,6 +1,6 @@
-//! Asks every broker for its part of an answer, over the peer links.
+//! Scatter-gather queries to all brokers over the peer links.
 //!
-//! A peer has proved itself by its certificate, and has checked its caller's role.
+//! Peers are authenticated by certificate and have already checked their caller's role.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,19 +23,19 @@ use tokio::time::timeout;
 use super::AdminContext;
 use super::refusal::Refusal;
 
-/// A broker that takes longer counts as silent.
+/// A broker that takes longer is reported as unresponsive.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Questions of peers that are being answered, and as many that wait. A further one is refused.
+/// Maximum peer queries in progress, and maximum queued. Further queries are rejected.
 const QUESTIONS_MAX: usize = 64;
 
-/// What one broker is asked. It travels as JSON, so brokers of other versions can read it.
+/// A query to one broker, encoded as JSON for compatibility between versions.
 pub(super) trait Question: Serialize + DeserializeOwned + Send + 'static {
-    /// Names it on the link, and never changes.
+    /// The wire name, which must not change.
     const NAME: &'static str;
-    /// One broker's part. It must stay well below 8 MiB.
+    /// One broker's response. It must stay well below 8 MiB.
     type Part: Serialize + DeserializeOwned + Send;
 
-    /// This broker's part. `actor` has asked.
+    /// Computes the local response on behalf of `actor`.
     fn answer(
         self,
         context: &AdminContext,
@@ -43,7 +43,7 @@ pub(super) trait Question: Serialize + DeserializeOwned + Send + 'static {
     ) -> impl Future<Output = Result<Self::Part, Refusal>> + Send;
 }
 
-/// The parts of all brokers.
+/// The responses of all brokers.
 pub(super) struct Parts<T> {
     /// By the broker's name.
     pub(super) given: BTreeMap<String, T>,
@@ -51,13 +51,13 @@ pub(super) struct Parts<T> {
 }
 
 impl<T> Parts<T> {
-    /// The answer that `join` makes of the parts.
+    /// Merges the responses with `join`.
     pub(super) fn joined<A>(self, join: impl FnOnce(BTreeMap<String, T>) -> A) -> Gathered<A> {
         Gathered { answer: join(self.given), silent: self.silent }
     }
 }
 
-/// Asks all brokers at once, this one included. Only this broker's refusal of the question is an error.
+/// Queries all brokers concurrently, including this one. Only a local rejection is an error.
 pub(super) async fn everywhere<Q: Question>(
     context: &AdminContext,
     actor: &Actor,
@@ -97,20 +97,20 @@ fn others(context: &AdminContext) -> BTreeMap<NodeId, String> {
 fn read<T: DeserializeOwned>(answer: Option<Result<Bytes, LinkError>>) -> Result<T, String> {
     match answer {
         Some(Ok(body)) => serde_json::from_slice(&body)
-            .map_err(|error| format!("its answer is of another version: {error}")),
+            .map_err(|error| format!("its response is from an incompatible version: {error}")),
         Some(Err(LinkError::Refused { reason, .. })) => Err(reason),
         Some(Err(LinkError::NoLink { .. } | LinkError::Closed { .. })) => {
-            Err("it is down, or can't be reached".to_owned())
+            Err("it is down or unreachable".to_owned())
         }
         Some(Err(error)) => Err(error.to_string()),
         None => Err(format!("it did not answer within {} s", ANSWER_TIMEOUT.as_secs())),
     }
 }
 
-/// A part as JSON, or the reason why there is none.
+/// A pending JSON response or error.
 type Answering = BoxFuture<'static, Result<Vec<u8>, String>>;
 
-/// A question that this broker answers for its peers.
+/// A handler for one type of peer query.
 pub(super) struct Served {
     name: &'static str,
     answer: fn(AdminContext, Actor, Value) -> Answering,
@@ -120,8 +120,9 @@ impl Served {
     pub(super) fn of<Q: Question>() -> Self {
         let answer = |context: AdminContext, actor: Actor, question| {
             let answered = async move {
-                let question: Q = serde_json::from_value(question)
-                    .map_err(|error| format!("the question is of another version: {error}"))?;
+                let question: Q = serde_json::from_value(question).map_err(|error| {
+                    format!("the query is from an incompatible version: {error}")
+                })?;
                 let part = question.answer(&context, &actor).await;
                 serde_json::to_vec(&part.map_err(Refusal::into_message)?)
                     .map_err(|error| error.to_string())
@@ -132,7 +133,7 @@ impl Served {
     }
 }
 
-/// Answers the peers until the future is dropped.
+/// Serves peer queries until dropped.
 pub(super) async fn serve(context: AdminContext, served: Vec<Served>) {
     let (sender, mut questions) = mpsc::channel(QUESTIONS_MAX);
     context.links.serve(FrameKind::ADMIN..=FrameKind::ADMIN, Arc::new(Ear(sender)));
@@ -144,7 +145,7 @@ pub(super) async fn serve(context: AdminContext, served: Vec<Served>) {
             Some((served.answer)(context.clone(), actor, question))
         });
         let Some(answer) = answer else {
-            replier.fail("its version does not know this question");
+            replier.fail("its version does not support this query");
             continue;
         };
         while answering.try_join_next().is_some() {}
@@ -154,20 +155,20 @@ pub(super) async fn serve(context: AdminContext, served: Vec<Served>) {
         answering.spawn(async move {
             match answer.await {
                 Ok(body) if body.len() <= FRAME_BODY_BYTES_MAX => replier.reply(&body),
-                Ok(_) => replier.fail("its answer is too long: ask for less"),
+                Ok(_) => replier.fail("its response is too large: request less"),
                 Err(reason) => replier.fail(&reason),
             }
         });
     }
 }
 
-/// Takes questions off the cluster thread.
+/// Moves incoming queries off the cluster thread.
 struct Ear(mpsc::Sender<(Bytes, Replier)>);
 
 impl PeerHandler for Ear {
     fn peer_frame(&self, _from: NodeId, _kind: u8, body: Bytes, replier: Replier) {
         if let Err(full) = self.0.try_send((body, replier)) {
-            full.into_inner().1.fail("too many questions wait there");
+            full.into_inner().1.fail("it has too many pending queries");
         }
     }
 

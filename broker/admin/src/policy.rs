@@ -1,4 +1,4 @@
-//! The routes by which the operator compares and changes its records.
+//! Routes that the operator uses to compare and update its records.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, get, post};
 use broker_cluster::records::SyncError;
 
-/// Longest body of a change: JSON is longer than the log's own form of it.
+/// Maximum body size of a change. JSON is larger than the Raft log encoding.
 pub(super) const CHANGE_BYTES_MAX: usize = 16 << 20;
 
 /// The kinds that can be read back. Other records hold hashes.
@@ -34,12 +34,12 @@ const READABLE_KINDS: [&str; 7] = [
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Administrator, path::POLICY_DIGESTS, digests, "The digests of all buckets of records."),
+        get(Administrator, path::POLICY_DIGESTS, digests, "Returns all record bucket digests."),
         get(
             Administrator,
             "/v1/policy/buckets/{number}",
             bucket,
-            "The keys and digests in one bucket.",
+            "Lists the keys and digests in a bucket.",
         ),
         post(Administrator, path::POLICY_CHANGES, change, "Changes the operator's records.")
             .body_bytes_max(CHANGE_BYTES_MAX),
@@ -47,14 +47,14 @@ pub(super) fn routes() -> Vec<Route> {
             Administrator,
             path::POLICY_OWNERS,
             owners,
-            "The records that the operator does not own.",
+            "Lists records not owned by the operator.",
         )
         .body_bytes_max(CHANGE_BYTES_MAX),
         post(
             Administrator,
             path::POLICY_RECORDS,
             records,
-            "The records of rules, sinks, bridges, schemas and extensions.",
+            "Lists rule, sink, bridge, schema and extension records.",
         )
         .body_bytes_max(CHANGE_BYTES_MAX),
     ]
@@ -66,7 +66,10 @@ async fn digests(context: AdminContext) -> Json<PolicyDigests> {
 
 async fn bucket(context: AdminContext, Path(number): Path<String>) -> Answer<BucketKeys> {
     let number: BucketIndex = number.parse().map_err(|_| {
-        Refusal::new(Reason::BadRequest, format!("bucket {number:?} must be a number of 0 to 255"))
+        Refusal::new(
+            Reason::BadRequest,
+            format!("bucket {number:?} must be a number from 0 to 255"),
+        )
     })?;
     Ok(Json(context.records.current().bucket_keys(number)))
 }
@@ -75,12 +78,12 @@ async fn change(
     Call(context, caller, mut change): Call<PolicyChange, Caller>,
 ) -> Answer<PolicyChangeApplied> {
     if caller.is_operator() {
-        // A deleted object has no editor to name. The audit names the record's stored origin.
+        // A deleted resource has no editor, so audit the record's stored origin.
         for key in &change.removals {
             change.provenance.entry(key.clone()).or_default();
         }
     } else {
-        // Anybody else could hide behind an object's name in the audit.
+        // Other callers could use this to impersonate a resource in the audit trail.
         change.provenance.clear();
     }
     match context.records.sync(&caller.actor(), &change).await {
@@ -101,7 +104,7 @@ async fn owners(Call(context, _, keys): Call<Vec<RecordKey>>) -> Answer<Vec<Owne
 }
 
 async fn records(Call(context, _, keys): Call<BTreeSet<RecordKey>>) -> Answer<Vec<Record>> {
-    // The operator would delete a record that a lagging copy lacks.
+    // The operator would delete a record missing from a lagging replica.
     let policy = context.records.fresh().await?;
     let asked = keys.iter().filter(|key| READABLE_KINDS.contains(&key.kind_name()));
     Ok(Json(asked.filter_map(|key| Some(Record::clone(policy.records().get(key)?))).collect()))

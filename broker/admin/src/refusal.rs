@@ -1,4 +1,4 @@
-//! Refusals as HTTP answers: every one has a reason for programs and a sentence for people.
+//! Admin API error responses, each with a machine-readable reason and a message.
 
 use axum::Json;
 use axum::extract::rejection::JsonRejection;
@@ -10,7 +10,7 @@ use broker_admin_api::{ErrorBody, LeaderHint, NodeId, Reason};
 use broker_cluster::meta::{MembershipError, MetaMember, ProposeError};
 use broker_cluster::records::RecordsError;
 
-/// An answer with a status of 400 or more.
+/// A response with status 400 or above.
 #[derive(Debug)]
 pub struct Refusal(ErrorBody);
 

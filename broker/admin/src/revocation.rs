@@ -1,4 +1,4 @@
-//! The routes of the list of revoked certificates.
+//! Routes that list and revoke certificates.
 
 use axum::Json;
 use broker_admin_api::AdminRole::{Administrator, Viewer};
@@ -16,13 +16,8 @@ use super::route::{Answer, Call, Route, post};
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Viewer, path::REVOCATIONS_SEARCH, search, "A page of the revoked certificates."),
-        post(
-            Viewer,
-            path::REVOCATIONS_LIST,
-            list,
-            "The changes of the list of revoked certificates.",
-        ),
+        post(Viewer, path::REVOCATIONS_SEARCH, search, "Lists revoked certificates."),
+        post(Viewer, path::REVOCATIONS_LIST, list, "Returns changes to the revocation list."),
         post(Administrator, path::REVOCATIONS, revoke, "Revokes client certificates.")
             .body_bytes_max(super::policy::CHANGE_BYTES_MAX),
     ]
@@ -50,7 +45,7 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
 }
 
 async fn list(Call(context, _, query): Call<ListQuery>) -> Answer<ListChanges> {
-    // The operator would sign a CRL without the entries that a lagging copy lacks.
+    // The operator would sign an incomplete CRL from a lagging replica.
     let policy = context.records.fresh().await?;
     Ok(Json(spawn_blocking(move || query.answer(&policy)).await?))
 }
@@ -60,7 +55,7 @@ async fn search(Call(context, _, query): Call<RevocationQuery>) -> Answer<Revoca
     spawn_blocking(move || page(&policy, &query)).await?.map(Json)
 }
 
-/// Reads only the shards that the page needs. Its rows go by shard, serial number and issuer.
+/// Reads only the shards needed. Rows are ordered by shard, serial number and issuer.
 fn page(policy: &Policy, query: &RevocationQuery) -> Result<RevocationPage, Refusal> {
     let (limit, wanted) = (paging::limit(query.limit)?, broker_tls::serial_digits(&query.search));
     let after = paging::key_in::<(usize, _, _)>("after", query.after.as_deref())?;

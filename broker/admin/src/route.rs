@@ -1,4 +1,4 @@
-//! One row of the table of routes. The router and the OpenAPI document both come from these rows.
+//! The route definition from which both the router and the OpenAPI document are built.
 
 use std::sync::Arc;
 
@@ -46,16 +46,16 @@ impl FromRequestParts<Self> for AdminContext {
 
 /// A method and a path, with the handler.
 pub(super) struct Route {
-    /// The lowest role that may call it; `None` if it needs no proof.
+    /// The minimum role; `None` if no authentication is required.
     pub(super) role: Option<AdminRole>,
     pub(super) method: Method,
     pub(super) path: &'static str,
     /// One sentence for the OpenAPI document.
     pub(super) summary: &'static str,
     pub(super) handler: MethodRouter<AdminContext>,
-    /// Adds the types that the handler takes and gives.
+    /// Adds the handler's request and response types.
     pub(super) describe: fn(&mut Operation<'_>),
-    /// Whether the request ends after the usual time.
+    /// Whether the default request timeout applies.
     pub(super) is_timed: bool,
 }
 
@@ -81,8 +81,8 @@ pub(super) fn post<H: Handler<T, AdminContext> + Described<A>, T: 'static, A>(
     Route { role, method: Method::POST, path, summary, handler, describe, is_timed: true }
 }
 
-/// A handler without its type. For each type of handler, axum compiles a stack of services, and the
-/// compiler proves again for every layer that the whole [`AdminContext`] is `Send`.
+/// A type-erased handler. For each handler type, axum compiles a service stack, and the compiler
+/// rechecks at every layer that [`AdminContext`] is `Send`.
 #[derive(Clone)]
 struct Erased(Arc<dyn Fn(Request, AdminContext) -> BoxFuture<'static, Response> + Send + Sync>);
 
@@ -101,12 +101,12 @@ impl Handler<Self, AdminContext> for Erased {
 }
 
 impl Route {
-    /// Takes a body of this size, instead of 2 MiB.
+    /// Overrides the default body limit of 2 MiB.
     pub(super) fn body_bytes_max(self, bytes: usize) -> Self {
         Self { handler: self.handler.layer(DefaultBodyLimit::max(bytes)), ..self }
     }
 
-    /// Takes a body of any size, for any time. The handler limits each piece of it.
+    /// Removes the body size and time limits. The handler limits each chunk.
     pub(super) fn streamed(self) -> Self {
         Self { handler: self.handler.layer(DefaultBodyLimit::disable()), is_timed: false, ..self }
     }

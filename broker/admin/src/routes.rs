@@ -1,4 +1,4 @@
-//! The table of routes, and the router that follows from it.
+//! The admin API's route table and router.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use super::refusal::Refusal;
 use super::route::{Answer, Route, get};
 use super::{AdminContext, extensions, rules, schemas, status, streams};
 
-/// Longest time of a request; above what the meta group gives a step.
+/// Longer than the timeout of a Raft operation.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What a broker that stands alone refuses. Its files give its policy, and it has no peers.
+/// Routes that a stand-alone broker rejects: its policy comes from files, and it has no peers.
 const OF_CLUSTERS: [&str; 9] = [
     path::BOOTSTRAP,
     path::CLIENTS_MOVE,
@@ -36,13 +36,13 @@ const OF_CLUSTERS: [&str; 9] = [
     path::VOTERS,
 ];
 
-/// All routes but probes and metrics. A viewer's routes change nothing, and show neither payloads nor
-/// hashes. An operator's change neither rights nor membership.
+/// All routes except probes and metrics. Viewer routes are read-only and expose no payloads or
+/// hashes. Operator routes change neither access control nor membership.
 pub(super) fn table() -> impl Iterator<Item = Route> {
     let areas = [
         vec![
-            get(Viewer, path::WHOAMI, guard::whoami, "The caller's name and role."),
-            get(Viewer, path::OPENAPI, document, "This document."),
+            get(Viewer, path::WHOAMI, guard::whoami, "Returns the caller's name and role."),
+            get(Viewer, path::OPENAPI, document, "Returns this document."),
         ],
         super::access::routes(),
         super::audit::routes(),
@@ -73,7 +73,7 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
     areas.into_iter().chain(ALL.iter().map(|kind| of_kind(*kind).0)).flatten()
 }
 
-/// All questions that peers may ask.
+/// Handlers for all peer queries.
 pub(super) fn questions() -> Vec<Served> {
     let areas = [
         super::clients::questions(),
@@ -105,9 +105,9 @@ fn probes() -> Router<AdminContext> {
         .route(path::READYZ, routing::get(readyz))
 }
 
-/// Numbers and health, and nothing else: what is served without TLS.
+/// The routes served without TLS: only metrics and health checks.
 pub(super) fn open_routes(context: AdminContext) -> Router {
-    let paths = "here are /metrics, /healthz and /readyz, for GET";
+    let paths = "this port serves only GET /metrics, /healthz and /readyz";
     probes()
         .route(path::METRICS, routing::get(metrics))
         .fallback(async move || (StatusCode::NOT_FOUND, paths))
@@ -115,7 +115,7 @@ pub(super) fn open_routes(context: AdminContext) -> Router {
         .with_state(context)
 }
 
-/// All paths.
+/// The complete router.
 pub(super) fn routes(context: AdminContext) -> Router {
     let guarded = |role: Option<AdminRole>, path: &str, handler: MethodRouter<_>| match role {
         None => handler,
@@ -148,30 +148,30 @@ pub(super) fn routes(context: AdminContext) -> Router {
 }
 
 async fn no_cluster() -> Refusal {
-    Refusal::new(Reason::NotFound, "this route is for clusters, and this broker stands alone")
+    Refusal::new(Reason::NotFound, "this route is for clusters, and this broker is stand-alone")
 }
 
 async fn wrong_method() -> Refusal {
-    Refusal::new(Reason::MethodNotAllowed, "this path does not take that method")
+    Refusal::new(Reason::MethodNotAllowed, "method not allowed for this path")
 }
 
-/// Gives every request its time, the reading of its body included.
+/// Applies the request timeout, which includes reading the body.
 async fn in_time(request: Request, next: Next) -> Response {
     match tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await {
         Ok(response) => response,
         Err(_) => {
-            let message = "the request was not answered in time; it may still take effect";
+            let message = "the request timed out; it may still take effect";
             Refusal::new(Reason::Timeout, message).into_response()
         }
     }
 }
 
-/// That this is answered shows that the main thread is well; the hub tells of the cluster's.
+/// Responding shows that the main thread is alive; the hub reports on the cluster thread.
 async fn healthz(context: AdminContext) -> (StatusCode, &'static str) {
     if context.hub.is_alive() {
         (StatusCode::OK, "ok\n")
     } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "the cluster thread does not answer\n")
+        (StatusCode::SERVICE_UNAVAILABLE, "the cluster thread is unresponsive\n")
     }
 }
 

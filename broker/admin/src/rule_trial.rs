@@ -1,8 +1,8 @@
-//! Tries a query on the caller's own messages.
+//! Dry run of a rule's SQL on messages supplied by the caller.
 //!
-//! The query sees only those messages: the SQL has no function for files, the network or the
-//! environment. Only Sparkplug's names come from other messages, and a viewer gets none. The meter of
-//! rules bounds the memory and the steps of each message.
+//! The query sees only those messages: the SQL cannot access files, the network or the environment.
+//! Only Sparkplug names come from other messages, and viewers do not get them. The rule meter
+//! bounds memory and steps per message.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -27,21 +27,21 @@ use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
 
 const MESSAGES_MAX: usize = 100;
-/// No further message is tried after this time.
+/// No further message is tested after this time.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// Of all rows of one answer.
+/// Maximum total size of the rows in a response.
 const ROWS_BYTES_MAX: usize = 1 << 20;
 /// The publisher's address, as in `kubectl mqtt rule test`.
 const PEER: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 50_000);
 
-/// One trial runs at a time, so trials take one core and one message's memory. Others wait.
+/// Serialises dry runs, limiting them to one core and one message's memory.
 static TURN: Semaphore = Semaphore::const_new(1);
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![post(Viewer, path::RULES_TEST, test, "Tries a query on the given messages.")]
+    vec![post(Viewer, path::RULES_TEST, test, "Tests a query on sample messages.")]
 }
 
-/// Parses a query for `act`, in a trial's turn.
+/// Parses a query for `act` while holding the dry-run permit.
 pub(super) async fn with_rule<T: Send + 'static>(
     sql: String,
     act: impl FnOnce(Result<Rule, SyntaxError>) -> T + Send + 'static,
@@ -49,17 +49,17 @@ pub(super) async fn with_rule<T: Send + 'static>(
     in_turn(move || act(Query::parse(&sql).map(|query| Rule { query, actions: Vec::new() }))).await
 }
 
-/// Runs SQL for a caller, on a thread with a rule's stack, when no other trial runs.
+/// Runs a caller's SQL under the dry-run permit, on a thread with a rule's stack size.
 pub(super) async fn in_turn<T: Send + 'static>(
     act: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     let turn = TURN.acquire().await;
     let work = move || {
-        // The caller may have hung up. The turn lasts until the end all the same.
+        // Hold the permit until the end, even if the caller disconnects.
         let _turn = turn;
         act()
     };
-    let failed = |why| Refusal::new(Reason::Internal, format!("the trial failed: {why}"));
+    let failed = |why| Refusal::new(Reason::Internal, format!("the test failed: {why}"));
     aside("rule-test", STACK_BYTES, work).await.map_err(failed)
 }
 
@@ -91,7 +91,7 @@ async fn test(
     with_rule(sql, trial).await.map(Json)
 }
 
-/// The kept births are payloads, which a viewer may not read.
+/// Stored Sparkplug births are payloads, which viewers may not read.
 fn seen_by(role: AdminRole, schemas: Schemas) -> Schemas {
     if role > Viewer { schemas } else { Schemas::new(schemas.all().iter().cloned()) }
 }
@@ -106,7 +106,7 @@ fn try_all(
     let one = |(id, sample)| {
         let tried = match id == 1 || started.elapsed() < time_max {
             true => try_one(rule, schemas, id, sample),
-            false => Err("not tried: the messages before it took too long; send fewer".to_owned()),
+            false => Err("not tested: earlier messages took too long; send fewer".to_owned()),
         };
         let mut rows = match tried {
             Ok(rows) => rows,
@@ -117,7 +117,7 @@ fn try_all(
         let shown = rows.iter().take_while(fits).count();
         rows.truncate(shown);
         let cut =
-            || format!("{shown} of {all} rows are shown, because an answer has at most 1 MiB");
+            || format!("{shown} of {all} rows are shown, because responses are limited to 1 MiB");
         SampleResult { rows, reason: (shown < all).then(cut) }
     };
     (1..).zip(samples).map(one).collect()
@@ -174,7 +174,7 @@ mod tests {
         let rule = Rule { query, actions: Vec::new() };
         let payload_base64 = STANDARD.encode("x".repeat(600_000));
         let sample = RuleSample { topic: "t".to_owned(), payload_base64, ..RuleSample::default() };
-        for (time_max, words) in [(Duration::MAX, "0 of 1 rows"), (Duration::ZERO, "not tried")] {
+        for (time_max, words) in [(Duration::MAX, "0 of 1 rows"), (Duration::ZERO, "not tested")] {
             let results =
                 try_all(&rule, &Schemas::default(), &[sample.clone(), sample.clone()], time_max);
             assert_eq!((results[0].rows.len(), results[1].rows.len()), (1, 0));

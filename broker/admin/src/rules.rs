@@ -1,4 +1,4 @@
-//! The status of rules, sinks and bridges, and their dead letters.
+//! Routes for integration status and dead letters.
 
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
@@ -16,15 +16,15 @@ use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, get, post};
 use broker_kinds::integrations::{DeadLetterError, Disposal};
 
-/// A list of dead letters shows payloads, and a discard loses them.
+/// Listing dead letters exposes payloads, and discarding them loses data.
 pub(super) fn routes() -> Vec<Route> {
     let disposing = |disposal| move |call| dispose(disposal, call);
     let (replay, discard) = (disposing(Disposal::Replay), disposing(Disposal::Discard));
     vec![
-        get(Viewer, path::INTEGRATIONS, status, "Rules, sinks and bridges on this broker."),
-        get(Viewer, path::ALL_INTEGRATIONS, all, "Rules, sinks and bridges in the cluster."),
-        post(Operator, path::DEAD_LETTERS_REPLAY, replay, "Queues dead letters again."),
-        post(Administrator, path::DEAD_LETTERS_LIST, list, "The oldest dead letters."),
+        get(Viewer, path::INTEGRATIONS, status, "Lists integrations on this broker."),
+        get(Viewer, path::ALL_INTEGRATIONS, all, "Lists integrations across the cluster."),
+        post(Operator, path::DEAD_LETTERS_REPLAY, replay, "Requeues dead letters."),
+        post(Administrator, path::DEAD_LETTERS_LIST, list, "Lists the oldest dead letters."),
         post(Administrator, path::DEAD_LETTERS_DISCARD, discard, "Discards dead letters."),
     ]
 }
@@ -73,7 +73,7 @@ async fn dispose(
     disposal: Disposal,
     Call(context, actor, request): Call<DeadLetterRequest>,
 ) -> Answer<DeadLettersTaken> {
-    // The task goes on if the caller hangs up, so no letter is left in both queues.
+    // The task survives a caller disconnect, so no message is left in both queues.
     let task = tokio::spawn(async move {
         let result = context.kinds.integrations.dispose(&request, disposal).await;
         let count = match &result {

@@ -1,4 +1,4 @@
-//! Accepts the connections of the admin port and of the console. Bounded in number, and each in the time that it may take.
+//! Accepts admin and console connections, with connection limits and timeouts.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -22,8 +22,7 @@ use super::caller::Certificate;
 use super::guard::{Peer, Proof};
 use super::routes::{open_routes, routes};
 
-/// Connections with an administrator's certificate, at the same time; further ones are closed. Nobody
-/// else takes a place of theirs.
+/// Slots reserved for connections with an administrator certificate. Excess ones are closed.
 pub const ADMIN_CONNECTIONS_MAX: usize = 64;
 
 /// Connections with a token, or a certificate of a lower role. The oldest is closed for a newer one.
@@ -32,19 +31,19 @@ const PROVEN_CONNECTIONS_MAX: usize = 32;
 /// Connections in their TLS handshake. The oldest is closed for a newer one.
 const HANDSHAKES_MAX: usize = 64;
 
-/// Connections that have proved no role: probes and scrapes. The oldest is closed for a newer one.
+/// Unauthenticated connections (probes and scrapes). A new one evicts the oldest.
 const OPEN_CONNECTIONS_MAX: usize = 48;
 
-/// The console's connections before a login, and as many after it. A browser opens up to six.
+/// Console connections before login, and as many after it. A browser opens up to six.
 const CONSOLE_CONNECTIONS_MAX: usize = 96;
 
-/// Longest wait for a request's head; ends idle connections too.
+/// Timeout for request headers; also closes idle connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Adds the console's page, which the binary embeds, to the API. The admin port passes no `Console`.
 pub type Frontend = fn(axum::Router, Option<Console>) -> axum::Router;
 
-/// What the connections of one port share.
+/// State shared by the connections of one port.
 struct Port {
     is_tls: bool,
     router: axum::Router,
@@ -73,7 +72,7 @@ pub(super) async fn serve(listener: TcpListener, context: AdminContext, front: F
     http::serve("admin", listener, HANDSHAKES_MAX, None, handle).await;
 }
 
-/// Serves the console on `listener` until the future is dropped. It asks for no certificates.
+/// Serves the console on `listener` until dropped, without requesting client certificates.
 pub async fn serve_console(
     listener: TcpListener,
     context: AdminContext,
@@ -155,7 +154,7 @@ pub(super) fn with_peer(router: &axum::Router, peer: Arc<Peer>) -> axum::Router 
     axum::Router::new().fallback_service(router.clone()).layer(Extension(peer))
 }
 
-/// Holds a place until it is lost. Once the peer has proved a role, strangers can't take it.
+/// Holds a slot until evicted. Unauthenticated peers cannot evict an authenticated one.
 async fn displaced(port: &Port, peer: &Peer) -> Result<(), ConnectionError> {
     let mut proven = std::pin::pin!(peer.is_proven.notified());
     let waited = port.open.take().run(&mut proven).await;

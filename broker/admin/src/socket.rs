@@ -1,5 +1,5 @@
-//! A stand-alone broker serves the admin API on a Unix socket in its data folder, to its own user and
-//! to root.
+//! Serves a stand-alone broker's admin API on a Unix socket in the data directory, for the broker's
+//! user and root.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -15,10 +15,10 @@ use super::guard::{Peer, Proof};
 use super::routes::routes;
 use super::serve::with_peer;
 
-/// Connections at the same time. Further ones wait.
+/// Maximum concurrent connections. Others wait.
 const CONNECTIONS_MAX: usize = 8;
 
-/// Where the socket is.
+/// The path of the admin socket.
 pub fn socket_path(data_dir: &Path) -> PathBuf {
     data_dir.join("admin.sock")
 }
@@ -36,14 +36,14 @@ pub async fn serve_socket(path: PathBuf, has_console: bool, context: AdminContex
             accept(listener, context).await;
         }
         Err(error) => {
-            tracing::warn!(%path, %error, "the socket of the admin API can't be opened");
+            tracing::warn!(%path, %error, "cannot open the admin API socket");
             std::future::pending::<()>().await;
         }
     }
 }
 
 fn bind(path: &Path) -> io::Result<UnixListener> {
-    // This process has locked the folder, so a socket there is left from a crash.
+    // This process holds the directory lock, so an existing socket is left from a crash.
     let _ = fs::remove_file(path);
     let listener = UnixListener::bind(path)?;
     fs::set_permissions(path, Permissions::from_mode(0o600))?;
@@ -60,7 +60,7 @@ async fn accept(listener: UnixListener, context: AdminContext) {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        // Somebody may have connected before the file had its mode.
+        // A client may have connected before the file mode was set.
         let allowed = [0, rustix::process::geteuid().as_raw()];
         if let Some(peer) = socket.peer_cred().ok().filter(|peer| allowed.contains(&peer.uid())) {
             let peer = Peer::new(None, Some(Proof::User(peer.uid())));

@@ -1,4 +1,4 @@
-//! `GET /v1/status`: the facts of one moment.
+//! `GET /v1/status`: a snapshot of this broker's state.
 
 use axum::Json;
 use broker_admin_api::AdminRole::Viewer;
@@ -15,14 +15,14 @@ use broker_cluster::meta::{MetaMember, MetaPhase, MetaRole, MetaStatus};
 use broker_cluster::threads::GateState;
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![get(Viewer, path::STATUS, own, "The state of this broker.")]
+    vec![get(Viewer, path::STATUS, own, "Returns this broker's status.")]
 }
 
 async fn own(context: AdminContext) -> Json<BrokerStatus> {
     Json(read(&context))
 }
 
-/// Reads everything that the operator plans by.
+/// Collects the status that the operator's planners use.
 pub(super) fn read(context: &AdminContext) -> BrokerStatus {
     let meta = context.meta.status();
     let draining = context.hub.drain().borrow().is_some();
@@ -39,7 +39,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         state: match meta.phase {
             _ if draining => BrokerState::Draining,
             MetaPhase::Uninitialised => BrokerState::Uninitialised,
-            // Also while a leader is being elected: the gate stays open meanwhile.
+            // Includes leader elections, during which clients are still accepted.
             _ if context.gate.is_open() => BrokerState::Serving,
             MetaPhase::Joining | MetaPhase::Serving => BrokerState::Joining,
         },
@@ -73,13 +73,13 @@ fn connects(context: &AdminContext) -> Connects {
     sum
 }
 
-/// Why clients may not come in; `None` when they may.
+/// The reason the broker is not ready; `None` if it accepts clients.
 pub(super) fn readiness(context: &AdminContext) -> Option<String> {
     if context.hub.drain().borrow().is_some() {
         return Some("the broker is being drained".to_owned());
     }
     match context.gate.state() {
-        // The listeners follow the gate a moment later, and one may not get its port back.
+        // Listeners open shortly after the gate does, and may fail to rebind their port.
         GateState::Open => {
             let shut = context.listeners.iter().find(|(_, counters)| !counters.is_listening());
             shut.map(|(name, _)| format!("the listener {name:?} is not open yet"))
@@ -171,7 +171,7 @@ fn peers(context: &AdminContext, meta: &MetaStatus) -> Vec<PeerLink> {
     peers
 }
 
-/// The certificates in use. The files of enrolment are reported with theirs.
+/// The certificates in use, including the enrolment files.
 fn certificates(context: &AdminContext) -> broker_admin_api::CertificateStatus {
     let mut status = context.tls.status();
     let enrolment = broker_services::enrolment::report().unwrap_or_default();

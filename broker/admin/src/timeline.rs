@@ -1,4 +1,4 @@
-//! The routes of the timeline: clients' events on all brokers, and the clients that flap.
+//! Routes for the cluster-wide client event timeline and flapping clients.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -20,13 +20,13 @@ use super::route::{Answer, Call, Route, get, post};
 use super::workers::inspect;
 use super::{AdminContext, paging};
 
-/// A broker tells of so many clients, the most restless first.
+/// Maximum flapping clients reported per broker, most frequent first.
 const RESTLESS_MAX: usize = 1_000;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Viewer, path::CLIENTS_EVENTS, events, "Who connected, was refused or left, and why."),
-        get(Viewer, path::CLIENTS_FLAPPING, flapping, "The clients that connect again and again."),
+        post(Viewer, path::CLIENTS_EVENTS, events, "Lists connection events and their reasons."),
+        get(Viewer, path::CLIENTS_FLAPPING, flapping, "Lists clients that reconnect repeatedly."),
     ]
 }
 
@@ -41,7 +41,7 @@ struct Found {
     remembered_since_ms: u64,
 }
 
-/// This broker's entries that are wanted, in no order. The workers hand them over in short steps.
+/// Collects matching local entries from the workers in batches, unordered.
 async fn read(
     context: &AdminContext,
     is_wanted: impl Fn(&Entry) -> bool,
@@ -74,7 +74,7 @@ pub(super) async fn of_user(
     Ok(spawn_blocking(listed).await?)
 }
 
-/// A page of a broker's entries, and one more.
+/// Peer query for a page of events, plus one row.
 #[derive(Serialize, Deserialize)]
 struct Events(ClientEventQuery);
 
@@ -121,7 +121,7 @@ async fn events(
     Ok(Json(Gathered { answer, silent: parts.silent }))
 }
 
-/// For each of these entries, a broker's connection that is the likeliest to have replaced it.
+/// Peer query for the connection most likely to have taken over from each entry.
 #[derive(Serialize, Deserialize)]
 struct Successors(Vec<Entry>);
 
@@ -148,7 +148,7 @@ impl Question for Successors {
     }
 }
 
-/// A broker that loses a client does not hear to whom, so all brokers are asked.
+/// A broker does not learn which connection took over, so all brokers are queried.
 async fn name_successors(
     context: &AdminContext,
     actor: &Actor,
@@ -165,7 +165,7 @@ async fn name_successors(
             Some((one.follows(entry)?, broker, one.place()))
         });
         if let Some((_, broker, address)) = ranked.min() {
-            let place = address.as_deref().unwrap_or("a local program");
+            let place = address.as_deref().unwrap_or("a local process");
             event.reason = format!("taken over by {place} on {broker}");
             event.taken_over_by = Some(Successor { broker: broker.clone(), address });
         }
@@ -173,7 +173,7 @@ async fn name_successors(
     Ok(())
 }
 
-/// The recent attempts to connect to a broker, by client.
+/// Peer query for recent connection attempts, by client.
 #[derive(Serialize, Deserialize)]
 struct Attempts;
 

@@ -1,4 +1,4 @@
-//! Tokens of the admin API: a kind of record, and its routes.
+//! Admin API tokens: the record type and its routes.
 
 use axum::Json;
 use base64::Engine as _;
@@ -16,14 +16,14 @@ use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, console};
 
-/// Begins every token, so that a scanner for leaked secrets can find one.
+/// Token prefix, which lets secret scanners detect leaks.
 const PREFIX: &str = "dunlin_";
 const NAME_BYTES_MAX: usize = 63;
 const DAY_SECONDS: u64 = 86_400;
 const DEFAULT_DAYS: u64 = 90;
 const DAYS_MAX: u64 = 3_650;
 
-/// A token as brokers keep it. Its text is `dunlin_NAME_SECRET`.
+/// A stored token. Its text is `dunlin_NAME_SECRET`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Token {
     #[serde(flatten)]
@@ -46,8 +46,8 @@ impl Kind for Token {
             && self.name().chars().all(|c| is_letter(c) || "-.".contains(c));
         is_valid.then_some(()).ok_or_else(|| {
             format!(
-                "name: give 1 to {NAME_BYTES_MAX} lower-case letters, digits, - and ., with a letter \
-                 or digit first"
+                "name: must be 1 to {NAME_BYTES_MAX} lower-case letters, digits, - and ., starting \
+                 with a letter or digit"
             )
         })
     }
@@ -60,17 +60,17 @@ impl Token {
         (Self { summary, hash: fingerprint(&text) }, text)
     }
 
-    /// The name of the record that a text claims.
+    /// Extracts the record name from a token.
     pub(super) fn name_in(text: &str) -> Option<&str> {
         Some(text.strip_prefix(PREFIX)?.split_once('_')?.0)
     }
 
-    /// The time of the comparison tells only about the hash, from which no text follows.
+    /// Comparison timing leaks only the hash, which does not reveal the token.
     pub(super) fn matches(&self, text: &str) -> bool {
         self.hash == fingerprint(text)
     }
 
-    /// Tells it from another token of the same name.
+    /// Distinguishes tokens with the same name.
     pub(super) fn stamp(&self) -> String {
         fingerprint(&self.hash)
     }
@@ -78,7 +78,7 @@ impl Token {
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Administrator, path::TOKENS, list, "The tokens, without their secrets."),
+        get(Administrator, path::TOKENS, list, "Lists tokens, without secrets."),
         post(Administrator, path::TOKENS, create, "Creates a token."),
         post(Administrator, path::TOKENS_REVOKE, revoke, "Revokes a token."),
     ]
@@ -92,11 +92,11 @@ async fn create(Call(context, actor, body): Call<TokenRequest>) -> Answer<TokenC
     let TokenRequest { name, role, lifetime_seconds } = body;
     let seconds = lifetime_seconds.unwrap_or(DEFAULT_DAYS * DAY_SECONDS);
     if !(1..=DAYS_MAX * DAY_SECONDS).contains(&seconds) {
-        let message = format!("lifetime_seconds {seconds}: give 1 second to {DAYS_MAX} days");
+        let message = format!("lifetime_seconds {seconds}: must be 1 second to {DAYS_MAX} days");
         return Err(Refusal::new(Reason::InvalidField, message));
     }
     let secret = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
-        .map_err(|_| Refusal::new(Reason::Internal, "the system gave no random bytes"))?;
+        .map_err(|_| Refusal::new(Reason::Internal, "cannot generate random bytes"))?;
     let created_at = jiff::Timestamp::now().as_second();
     let expires_at = created_at.saturating_add_unsigned(seconds);
     let (record, token) =

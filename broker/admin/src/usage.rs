@@ -1,4 +1,4 @@
-//! How full this broker is, for `GET /v1/status`.
+//! Resource usage against limits, for `GET /v1/status`.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use broker_config::Config;
 use super::{AdminContext, AdminParts};
 use broker_cluster::threads::{Admission, ListenerCounters, MemoryCounters};
 
-/// The limits in force, and the counters to compare with them.
+/// The active limits and their counters.
 pub(super) struct Gauges {
     pub(super) config: Arc<Config>,
     listeners: Vec<(String, Arc<ListenerCounters>)>,

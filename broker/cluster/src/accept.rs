@@ -1,4 +1,4 @@
-//! Accepts links from peers. IO.
+//! Accepts inbound peer connections. IO.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use super::connection::Connection;
 use super::handshake::{self, HandshakeError};
 use super::links::{Registered, Shared};
 
-/// Most handshakes under way; further connections wait in the listener's backlog.
+/// Maximum concurrent handshakes. Further connections wait in the listen backlog.
 const HANDSHAKES_MAX: usize = 32;
 
-/// Wait after an accept that failed (out of descriptors, mostly).
+/// Delay after a failed accept, usually caused by file descriptor exhaustion.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts until the links stop.
@@ -38,7 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>, listener: TcpListener) {
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "accepting a peer link failed");
+                tracing::warn!(%error, "cannot accept a peer connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -62,11 +62,11 @@ async fn greet(shared: &Shared, tcp: TcpStream, address: SocketAddr) -> Option<h
         Ok(greeted) => Some(greeted),
         Err(HandshakeError::IsThisNode) => None,
         Err(HandshakeError::Refused(refusal)) => {
-            shared.refuse("refused a peer that dialled here", *refusal);
+            shared.refuse("refused an inbound peer connection", *refusal);
             None
         }
         Err(HandshakeError::Broken(reason)) => {
-            tracing::debug!(%address, reason, "peer handshake broke");
+            tracing::debug!(%address, reason, "peer handshake failed");
             None
         }
     }
@@ -84,5 +84,5 @@ async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) {
     let end = connection.run(greeted.stream, greeted.received, &shared.handlers, timing).await;
     let peer = connection.peer();
     let reason = shared.ended(peer, end);
-    tracing::debug!(node_id = %peer.node, name = peer.name, reason, "accepted link closed");
+    tracing::debug!(node_id = %peer.node, name = peer.name, reason, "inbound link closed");
 }

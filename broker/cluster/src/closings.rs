@@ -1,13 +1,13 @@
-//! Tells which links keep closing. Pure.
+//! Detects flapping peer links. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-/// A link is unstable if it has closed so often within [`WINDOW`]. A rollout closes it once.
+/// Closures within [`WINDOW`] that mark a link as unstable. A rollout causes only one.
 const CLOSINGS_MIN: usize = 10;
 const WINDOW: Duration = Duration::from_secs(300);
 
-/// When the link to each peer has closed lately, oldest first.
+/// Recent link closure times per peer, oldest first.
 #[derive(Default)]
 pub(super) struct Closings(BTreeMap<String, VecDeque<Instant>>);
 

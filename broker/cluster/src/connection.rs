@@ -1,5 +1,4 @@
-//! One connection to one peer, after its handshake: batched writes, answers paired with requests,
-//! and a watch over silence.
+//! An established peer connection: write batching, request/response matching and keepalive.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -22,27 +21,25 @@ use super::links::Counters;
 use super::replier::{AnswerSink, Replier};
 use broker_process::sync::lock;
 
-/// Unsent bytes from which droppable frames are dropped.
+/// Send buffer size at which droppable frames are dropped.
 const UNSENT_BYTES_SOFT_MAX: usize = 8 << 20;
 
-/// Unsent bytes beyond which the link is closed: the peer can't follow, and a new link starts
-/// from a snapshot.
+/// Send buffer size above which the link is closed. The next link starts from a snapshot.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 
-/// Most unanswered requests of one link.
+/// Maximum outstanding requests per link.
 const CALLS_MAX: usize = 65_536;
 
-/// Buffers larger than this are given back once they are empty.
+/// Larger buffers are freed once they are empty.
 const BUFFER_KEPT_BYTES: usize = 1 << 20;
 
-/// Room made for reads.
+/// Buffer space reserved for a read.
 pub(super) const READ_BYTES: usize = 64 << 10;
 
-/// Time spent on frames after which the thread's other tasks get their turn. A socket that is never empty
-/// would hold them up.
+/// Time spent on frames before yielding, so that a busy socket cannot starve other tasks.
 const READ_TURN: Duration = Duration::from_millis(5);
 
-/// Who is at the other end.
+/// The remote end of a connection.
 #[derive(Debug, Clone)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
@@ -50,16 +47,16 @@ pub(super) struct Peer {
     pub(super) address: SocketAddr,
     /// Version of the link's frames.
     pub(super) version: u16,
-    /// Highest feature level that it knows.
+    /// Highest feature level that the peer supports.
     pub(super) feature_level_max: u16,
 }
 
 /// Why a connection has ended.
 #[derive(Debug)]
 pub(super) enum LinkEnd {
-    /// As links end, in words.
+    /// An ordinary close, with its reason.
     Closed(&'static str),
-    /// The peer sent what is no frame.
+    /// The peer sent a malformed frame.
     BadFrame(FrameError),
 }
 
@@ -107,7 +104,7 @@ impl Connection {
         &self.peer
     }
 
-    /// Fails every waiting call and every later one, and ends [`Connection::run`].
+    /// Fails all pending and future requests, and stops [`Connection::run`].
     pub(super) fn close(&self) {
         {
             let mut outgoing = lock(&self.outgoing);
@@ -194,8 +191,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Drives the connection until it closes, for whatever reason; returns that reason.
-    /// `received` holds what the handshake has read beyond its own frames.
+    /// Drives the connection until it closes, and returns the reason. `received` contains any bytes
+    /// read past the end of the handshake.
     pub(super) async fn run<S>(
         self: &Arc<Self>,
         stream: S,
@@ -206,14 +203,14 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Send,
     {
-        // Also when a handler panics: nobody may wait on a connection that nobody drives.
+        // Close even if a handler panics, so that no caller waits on a dead connection.
         let _guard = CloseOnDrop(self);
         let (reader, writer) = tokio::io::split(stream);
         tokio::select! {
             end = self.read(reader, received, handlers) => end,
             () = self.write(writer) => LinkEnd::Closed("write failed"),
-            () = self.watch_silence(timing) => LinkEnd::Closed("peer is silent"),
-            () = self.closing.notified() => LinkEnd::Closed("closed here"),
+            () = self.watch_silence(timing) => LinkEnd::Closed("keepalive timed out"),
+            () = self.closing.notified() => LinkEnd::Closed("closed locally"),
         }
     }
 
@@ -240,7 +237,7 @@ impl Connection {
                     tokio::task::yield_now().await;
                 }
             }
-            // Frames still share the buffer, so making room costs a new one and a copy.
+            // Frames still share the buffer, so growing it costs an allocation and a copy.
             if received.len() == received.capacity() {
                 received.reserve(READ_BYTES);
             }
@@ -270,7 +267,7 @@ impl Connection {
                     Some((_, handler)) => {
                         handler.peer_frame(self.peer.node, kind, frame.body, replier);
                     }
-                    None => replier.fail(&format!("frames of kind {kind} are not served here")),
+                    None => replier.fail(&format!("unsupported frame kind {kind}")),
                 }
             }
         }
@@ -279,7 +276,7 @@ impl Connection {
     fn answer(&self, id: u64, answer: Answer) {
         let waiting = lock(&self.calls).waiting.remove(&id);
         if let Some(sender) = waiting {
-            // Who asked may have given up: then nobody wants it.
+            // The caller may have cancelled the request.
             let _ = sender.send(answer);
         }
     }
@@ -288,7 +285,7 @@ impl Connection {
         let mut batch = Vec::new();
         loop {
             self.wake_writer.notified().await;
-            // The other tasks that are ready now add theirs to the same write.
+            // Let other ready tasks add their frames to the same write.
             tokio::task::yield_now().await;
             std::mem::swap(&mut lock(&self.outgoing).bytes, &mut batch);
             if batch.is_empty() {
@@ -304,9 +301,8 @@ impl Connection {
         }
     }
 
-    /// Pings, and returns when the peer has been silent for too many intervals in a row. It
-    /// counts intervals rather than time, so that a pause of this process is not held against
-    /// the peer.
+    /// Sends pings, and returns after too many consecutive intervals without traffic. It counts
+    /// intervals, not time, so that a local process pause does not time out the peer.
     async fn watch_silence(&self, timing: &LinkTiming) {
         let mut interval = tokio::time::interval(timing.ping_interval);
         interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -327,7 +323,7 @@ impl Connection {
     }
 }
 
-/// Who serves which kinds. A handler may come while links stand.
+/// Handlers by frame kind. They can be added while links are up.
 pub(super) type Handlers = ArcSwap<Vec<(RangeInclusive<u8>, Arc<dyn PeerHandler>)>>;
 
 struct CloseOnDrop<'a>(&'a Connection);
@@ -338,7 +334,7 @@ impl Drop for CloseOnDrop<'_> {
     }
 }
 
-/// A request on its way; resolves to the answer. Dropping it gives the answer up.
+/// An in-flight request that resolves to its response. Dropping it discards the response.
 pub(super) struct Call {
     connection: Arc<Connection>,
     id: u64,
@@ -366,13 +362,13 @@ impl Drop for Call {
 
 impl AnswerSink for Connection {
     fn answer(&self, id: u64, answer: Result<&[u8], &str>) {
-        // Only a closed link refuses a short frame, and its caller knows already.
+        // A short frame fails only on a closed link, which the requester detects anyway.
         let fail = |reason: &str| drop(self.push(FrameKind::FAILURE, id, reason.as_bytes()));
         match answer {
             Ok(body) => {
                 let pushed = self.push(FrameKind::ANSWER, id, body);
                 if let Err(LinkError::TooLong { .. }) = pushed {
-                    fail("answer is longer than a frame may be");
+                    fail("response exceeds the maximum frame size");
                 }
             }
             Err(reason) => fail(reason),

@@ -1,4 +1,4 @@
-//! Dials the peers that discovery finds, for as long as they are found. IO.
+//! Maintains outbound connections to discovered peers. IO.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use super::links::{Registered, Shared};
 use broker_process::sync::lock;
 use broker_process::vital;
 
-/// One address that is dialled; told to end when discovery no longer finds it.
+/// The dial task for one address. It is stopped when discovery drops the address.
 struct Dialler {
     forget: Arc<Notify>,
     task: tokio::task::JoinHandle<()>,
@@ -33,12 +33,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
             found = discovery.resolve() => found,
         };
         for (name, reason) in &unresolved {
-            tracing::debug!(name, reason, "a name or a watch does not tell where peers are");
+            tracing::debug!(name, reason, "peer discovery failed");
         }
         shared.discovery_problems.store(unresolved.len() as u64, Ordering::Relaxed);
         diallers.retain(|_, dialler| !dialler.task.is_finished());
         if unresolved.is_empty() {
-            // A name that fails to resolve may be a fault of DNS: what it led to is kept.
+            // A resolution failure may be a DNS outage, so keep the known addresses.
             diallers.retain(|address, dialler| {
                 let is_found = addresses.contains(address);
                 if !is_found {
@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             diallers.entry(address).or_insert_with(|| {
                 let forget = Arc::new(Notify::new());
                 let dialling = dial_for_ever(Arc::clone(&shared), address, Arc::clone(&forget));
-                let task = tokio::spawn(vital::task("the dialler of a peer", dialling));
+                let task = tokio::spawn(vital::task("a peer dialler", dialling));
                 Dialler { forget, task }
             });
         }
@@ -64,8 +64,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Keeps one address linked. Ends when told to forget it (a link that stands is kept until it
-/// falls), or when the address turns out to be this node's own.
+/// Keeps reconnecting to one address. Stops on `forget` (after any established link closes), or if
+/// the address is this node's own.
 async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Notify>) {
     let mut stop = shared.stop.subscribe();
     let timing = shared.config.timing;
@@ -84,17 +84,17 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
                 }
             }
             Err(HandshakeError::IsThisNode) => {
-                // For as long as this process lives; `forget` ends it when the address goes.
+                // Idle until shutdown, or until discovery drops the address.
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => return,
                     () = forget.notified() => return,
                 }
             }
             Err(HandshakeError::Refused(refusal)) => {
-                shared.refuse("no link with a peer dialled from here", *refusal);
+                shared.refuse("cannot establish an outbound peer link", *refusal);
             }
             Err(HandshakeError::Broken(reason)) => {
-                tracing::debug!(%address, reason, "dialling a peer failed");
+                tracing::debug!(%address, reason, "cannot connect to a peer");
             }
         }
         tokio::select! {
@@ -105,7 +105,7 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
     }
 }
 
-/// Drives a new link until it falls; false when the node was linked already.
+/// Drives a new link until it closes. Returns false if the node already has a link.
 async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) -> bool {
     let connection = Connection::new(greeted.peer, Arc::clone(&shared.counters));
     if *shared.stop.borrow() || !shared.add_dialled(&connection) {
@@ -122,10 +122,10 @@ async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) -> bool {
     true
 }
 
-/// Between half of `wait` and all of it, so that a cluster that starts together does not dial together.
+/// Returns 50 to 100% of `wait`, so that brokers that start together do not dial together.
 fn jittered(wait: Duration) -> Duration {
     let mut byte = [0u8; 1];
-    // Without randomness there is no jitter; the wait itself is right all the same.
+    // A failure only loses the jitter.
     let _ = SystemRandom::new().fill(&mut byte);
     wait / 2 + wait / 2 * u32::from(byte[0]) / 255
 }

@@ -1,7 +1,7 @@
-//! What the cluster side of a node stands on: a runtime, links to its peers, a disk, a clock.
+//! Abstracts a node's runtime, peer links, disk and clock.
 //!
-//! Layer: bottom of the cluster side. Consensus and hub are generic over it, so that a simulation
-//! runs them, not a likeness of them, under virtual time. [`Process`] is the real one.
+//! Layer: lowest in this crate. Raft and the hub are generic over it, so that simulations run the
+//! production code under virtual time. [`Process`] is the real implementation.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -26,34 +26,34 @@ use crate::storage::{
 };
 use crate::threads::Clock;
 
-/// What a node's cluster side stands on. A value of it stands for nothing; it names the parts.
+/// A marker type that selects a node's runtime, network, storage and clock.
 pub trait Environment: Debug + Clone + Copy + Default + Ord + Send + Sync + 'static {
-    /// Runs tasks, and knows how time passes.
+    /// Runs tasks and timers.
     type Runtime: AsyncRuntime;
-    /// The way to the peers.
+    /// The peer transport.
     type Links: PeerLinks;
     /// The write-ahead log.
     type Log: GroupLog;
-    /// Where snapshots are kept.
+    /// Snapshot storage.
     type Snapshots: SnapshotStorage;
-    /// Where queued messages are kept that memory has no room for.
+    /// Storage for queued messages that do not fit in memory.
     type Messages: MessageStore + AsRef<Arc<Segments>> + Clone + 'static;
-    /// Tells what time it is.
+    /// The wall clock.
     type Clock: WallClock;
 
-    /// Fills `bytes` with what nobody can foresee.
+    /// Fills `bytes` with secure random data.
     ///
     /// # Errors
-    /// The system gives no random bytes.
+    /// The system random number generator fails.
     fn fill_random(bytes: &mut [u8]) -> io::Result<()>;
 
-    /// Does work that may block, apart from the runtime's tasks.
+    /// Runs blocking work outside the async runtime.
     fn blocking<T: Send + 'static>(
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> impl Future<Output = io::Result<T>> + Send;
 }
 
-/// The links to the peers, as consensus and hub use them. A clone has the same ones.
+/// The peer links used by Raft and the hub. Clones share them.
 pub trait PeerLinks: Clone + Send + Sync + 'static {
     /// This node.
     fn node_id(&self) -> NodeId;
@@ -61,11 +61,11 @@ pub trait PeerLinks: Clone + Send + Sync + 'static {
     /// This broker's name.
     fn name(&self) -> &str;
 
-    /// Has `handler` serve the frames of `kinds`, and hear of links. Before there are any.
+    /// Registers `handler` for `kinds` and for link events. Call before any link is up.
     fn serve(&self, kinds: RangeInclusive<u8>, handler: Arc<dyn PeerHandler>);
 
-    /// Asks `node` and waits for its answer. Queued at once: what is sent to a node arrives in the
-    /// order of the calls, or the link breaks.
+    /// Sends a request and awaits the response. It is queued immediately; frames to a node arrive
+    /// in call order unless the link fails.
     fn request(
         &self,
         node: NodeId,
@@ -73,118 +73,113 @@ pub trait PeerLinks: Clone + Send + Sync + 'static {
         body: &[u8],
     ) -> impl Future<Output = Result<Bytes, LinkError>> + Send + use<Self>;
 
-    /// Sends one way. `Ok` means queued, not received.
+    /// Sends a one-way frame. `Ok` means queued, not received.
     ///
     /// # Errors
-    /// There is no link, or it takes no more.
+    /// The link is down or overloaded.
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> Result<(), LinkError>;
 
-    /// Sends one way what may be lost. `Ok(false)` means dropped, as the peer reads too slowly.
+    /// Sends a best-effort frame. `Ok(false)` means dropped, because the peer reads too slowly.
     ///
     /// # Errors
     /// There is no link.
     fn send_droppable(&self, node: NodeId, kind: u8, body: &[u8]) -> Result<bool, LinkError>;
 
-    /// False while the link to `node` has more to write than droppable frames may cause.
+    /// False while the link's send buffer exceeds the limit for droppable frames.
     fn has_room(&self, _node: NodeId) -> bool {
         true
     }
 
-    /// Whether requests can be made to `node` now.
+    /// Whether the outbound link to `node` is up.
     fn is_live(&self, node: NodeId) -> bool;
 
-    /// The nodes to which requests can be made now.
+    /// The nodes with an outbound link.
     fn live(&self) -> Vec<NodeId>;
 
-    /// The nodes that can make requests here now.
+    /// The nodes with an inbound link.
     fn accepted(&self) -> Vec<NodeId>;
 
-    /// Highest feature level that a node knows to which requests can be made now. Where all are of
-    /// one version it is this one's.
+    /// Highest feature level that a connected node supports. Defaults to this broker's own.
     fn feature_level_max(&self, node: NodeId) -> Option<u16> {
         self.is_live(node).then_some(FEATURE_LEVEL_MAX)
     }
 
-    /// Tells the cluster's feature level; a peer that does not know it gets no link.
+    /// Sets the cluster's feature level. Peers that do not support it are refused.
     fn set_feature_level(&self, _level: u16) {}
 
-    /// Tells who the members are, by name; a peer that has another one's node id gets no link.
+    /// Sets the member names. A peer that uses another member's node ID is refused.
     fn set_members(&self, _members: BTreeMap<NodeId, String>) {}
 }
 
-/// A write-ahead log that several groups share. A clone writes the same one.
+/// A write-ahead log shared by several Raft groups. Clones write to the same log.
 pub trait GroupLog: Clone + Send + Sync + 'static {
-    /// Queues records, in order and whole: after a crash the log holds a prefix of what was
-    /// queued. Waits while there is no room. The completion is called once they are durable.
+    /// Queues records in order, waiting while the queue is full. After a crash the log contains a
+    /// prefix of whole records. The completion runs once they are durable.
     fn append(
         &self,
         records: Vec<LogRecord>,
         completion: Completion,
     ) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Queues records and waits until they are durable, and with them all that was queued before:
-    /// also where there are none.
+    /// Queues records, possibly none, and waits until they and all earlier ones are durable.
     fn append_durably(
         &self,
         records: Vec<LogRecord>,
     ) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Leaves a record to be written with the next batch; a later one takes its place.
+    /// Defers a record until the next batch. A later deferred record replaces it.
     fn note(&self, record: LogRecord);
 
-    /// Reads the payloads of durable entries, from the first of them on; fewer where the others are
-    /// purged. May block.
+    /// Reads the payloads of durable entries from the start of `range`; fewer if some are purged.
+    /// May block.
     ///
     /// # Errors
-    /// One can't be read; it may have been purged meanwhile.
+    /// An entry cannot be read, possibly because of a concurrent purge.
     fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>>;
 
-    /// Bytes of entries that a group keeps in memory; those before them are read when they are
-    /// needed.
+    /// Size of a group's entry cache. Older entries are read on demand.
     fn cached_bytes_max(&self) -> usize;
 
-    /// Whether the disk is so full that nothing should be added to the log that can be turned down,
-    /// and changes of it.
+    /// Watches whether disk space is so low that optional log writes should be rejected.
     fn is_disk_low(&self) -> watch::Receiver<bool>;
 
-    /// Keeps room for a snapshot of so many bytes before the disk counts as full.
+    /// Includes a snapshot of this size in the low-disk threshold.
     fn reserve(&self, snapshot_bytes: u64);
 
-    /// Writes what is queued; later appends fail. May block.
+    /// Flushes the queue; later appends fail. May block.
     fn close(&self);
 }
 
-/// Keeps one snapshot a group, replaced as a whole. A clone has the same ones.
+/// Stores one snapshot per group, replaced atomically. Clones share the storage.
 pub trait SnapshotStorage: Clone + Send + Sync + 'static {
-    /// Begins a snapshot of the group, which takes the place of the one before when it is finished
-    /// and told to. May block.
+    /// Starts a snapshot, which replaces the previous one once finished and committed. May block.
     ///
     /// # Errors
     /// The disk fails.
     fn begin(&self, group: GroupId, meta: &[u8]) -> Result<Box<dyn NewSnapshot>, SnapshotError>;
 
-    /// The group's snapshot; `None` when there has been none. Reads all of it. May block.
+    /// Reads the group's entire snapshot, if there is one. May block.
     ///
     /// # Errors
-    /// It can't be read, or is not what was written.
+    /// The snapshot is unreadable or corrupt.
     fn read(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError>;
 }
 
-/// Unix milliseconds that never go back.
+/// A monotonic clock in Unix milliseconds.
 pub trait WallClock: Copy + Send + Sync + 'static {
     /// The time now.
     fn now(&self) -> Millis;
 }
 
-/// Runs a task for itself. Others wait for what it does, so a panic in it ends the process.
+/// Spawns a detached task. Other tasks depend on it, so a panic stops the process.
 pub fn spawn<E: Environment>(task: impl Future<Output = ()> + Send + 'static) {
     drop(E::Runtime::spawn(broker_process::vital::task("a task of the cluster thread", task)));
 }
 
-/// Bytes of log entries that a broker keeps in memory, for followers and for what is to be applied.
+/// Size of the log entry cache, used for replication and for applying entries.
 const LOG_CACHED_BYTES_MAX: usize = 8 << 20;
 
-/// A broker's process: Tokio, TLS links, files, the system's clock.
+/// The production environment: Tokio, TLS links, files and the system clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Process;
 
@@ -198,7 +193,7 @@ impl Environment for Process {
 
     fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
         let filled = SystemRandom::new().fill(bytes);
-        filled.map_err(|_| io::Error::other("the system gives no random bytes"))
+        filled.map_err(|_| io::Error::other("the system random number generator failed"))
     }
 
     async fn blocking<T: Send + 'static>(

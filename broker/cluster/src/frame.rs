@@ -1,12 +1,12 @@
-//! Frames of a peer link: `[u32 length][u8 kind][u64 id][u8 version][body]`, little endian; the length
-//! counts what follows it. The version is the link's; frames of the handshake, and of links of version
-//! 1, have none. Pure.
+//! Peer link framing: `[u32 length][u8 kind][u64 id][u8 version][body]`, little endian. The length
+//! excludes itself. The version is the link's, and is omitted in the handshake and on version 1
+//! links. Pure.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::version::NAMED_IN_FRAMES;
 
-/// Longest body of one frame. Whoever has more to say says it in several (snapshots do).
+/// Maximum frame body size. Larger data, such as a snapshot, is split across frames.
 pub const FRAME_BODY_BYTES_MAX: usize = 8 << 20;
 
 /// Bytes of kind and id.
@@ -17,70 +17,69 @@ const fn header_bytes(version: u16) -> usize {
     if version < NAMED_IN_FRAMES { KIND_AND_ID_BYTES } else { KIND_AND_ID_BYTES + 1 }
 }
 
-/// First byte of a frame: what it is and who serves it.
+/// Frame type codes, which select the handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FrameKind;
 
 impl FrameKind {
-    /// Opens a link, both ways.
+    /// Opens a link. Sent by both sides.
     pub const HELLO: u8 = 0;
-    /// Answers a HELLO that is not accepted; the body says why.
+    /// Rejects a HELLO; the body is the reason.
     pub const REFUSED: u8 = 1;
     /// Asks for a PONG.
     pub const PING: u8 = 2;
     /// Answers a PING.
     pub const PONG: u8 = 3;
-    /// Answers a request: the body is the answer.
+    /// A successful response.
     pub const ANSWER: u8 = 4;
-    /// Answers a request: the body says why there is no answer.
+    /// An error response; the body is the reason.
     pub const FAILURE: u8 = 5;
-    /// First kind that belongs to consensus.
+    /// First kind reserved for Raft.
     pub const CONSENSUS_FIRST: u8 = 16;
-    /// A part of a snapshot, one of consensus's.
+    /// A part of a Raft snapshot.
     pub const SNAPSHOT_PART: u8 = Self::CONSENSUS_FIRST + 3;
-    /// Last kind that belongs to consensus.
+    /// Last kind reserved for Raft.
     pub const CONSENSUS_LAST: u8 = 31;
-    /// First kind that belongs to the hub: publishes, interest, claims.
+    /// First kind reserved for the hub: messages, subscription interest and client ID claims.
     pub const HUB_FIRST: u8 = 32;
-    /// What a broker does and holds, for the sums of the cluster. Whoever does not know it passes
-    /// over it.
+    /// A broker's statistics, for cluster totals. Ignored by brokers that do not support it.
     pub const TOTALS: u8 = 64;
     /// Kicks users, or lists their connections, for `$CONTROL`.
     pub const CONTROL: u8 = 65;
-    /// Asks for a broker's part of an answer of the admin API.
+    /// Requests a broker's part of an admin API response.
     pub const ADMIN: u8 = 66;
 }
 
-/// One frame as it was read.
+/// A received frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Frame {
-    /// What it is.
+    /// The frame type.
     pub kind: u8,
-    /// Pairs an answer with its request; 0 for what expects none.
+    /// Matches a response to its request; 0 for one-way frames.
     pub id: u64,
-    /// The rest.
+    /// The payload.
     pub body: Bytes,
 }
 
-/// The bytes can't be a frame; the link is of no more use.
+/// A malformed frame, which makes the link unusable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     /// The length field is out of range.
-    #[error("it sent a frame of {bytes} bytes, which is outside {min}..={max}")]
+    #[error("peer sent a frame of {bytes} bytes, which is outside {min}..={max}")]
     Length {
-        /// What the length field says.
+        /// The declared length.
         bytes: usize,
-        /// What it must say at least.
+        /// The minimum length.
         min: usize,
-        /// What it may say at most.
+        /// The maximum length.
         max: usize,
     },
-    /// The frame is not of the link's version.
-    #[error("it sent a frame of version {found} on a link of version {agreed}")]
+    /// The frame's version differs from the link's.
+    #[error("peer sent a frame of version {found} on a link of version {agreed}")]
     Version {
-        /// What the frame says.
+        /// The frame's version.
         found: u16,
-        /// What both ends agreed on.
+        /// The negotiated version.
         agreed: u16,
     },
 }
@@ -99,7 +98,7 @@ pub(crate) fn append_frame(out: &mut Vec<u8>, version: u16, kind: u8, id: u64, b
     out.extend_from_slice(body);
 }
 
-/// Takes the first frame off `input`; `None` when it is not there in full yet.
+/// Splits the first frame off `input`; `None` if it is still incomplete.
 ///
 /// `body_bytes_max` is smaller than [`FRAME_BODY_BYTES_MAX`] until the peer is known.
 pub(crate) fn split_frame(

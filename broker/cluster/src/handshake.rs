@@ -1,7 +1,7 @@
-//! How two nodes come to know each other on a new connection: TLS, then one HELLO each way.
+//! The peer handshake: TLS, then one HELLO in each direction.
 //!
-//! The dialler speaks first. The common name of the certificate must be the name in the HELLO,
-//! and the cluster's identity must be in both; whoever finds otherwise says so and closes.
+//! The dialler sends first. The certificate's common name must match the name in the HELLO, and
+//! both must contain the cluster ID. On a mismatch, a node sends the reason and closes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,18 +27,18 @@ use broker_tls::{
 /// Longest body of a HELLO or REFUSED frame.
 const HELLO_BYTES_MAX: usize = 4096;
 
-/// Why a connection did not become a link.
+/// Why a handshake failed.
 #[derive(Debug)]
 pub(super) enum HandshakeError {
     /// The address is this node's own.
     IsThisNode,
-    /// One of the two turns the other away.
+    /// One side rejected the other.
     Refused(Box<Refusal>),
-    /// It broke, or took too long.
+    /// The connection failed or timed out.
     Broken(String),
 }
 
-/// A peer that both sides have accepted, with its stream and what was read too much.
+/// A completed handshake: the peer, its stream and any bytes read ahead.
 pub(super) struct Greeted {
     pub(super) peer: Peer,
     pub(super) stream: TlsStream<BufReader<TcpStream>>,
@@ -50,7 +50,7 @@ fn buffered(tcp: TcpStream) -> BufReader<TcpStream> {
     BufReader::with_capacity(super::connection::READ_BYTES, tcp)
 }
 
-/// Connects to `address` and introduces this node.
+/// Connects to `address` and performs the handshake.
 pub(super) async fn dial(
     shared: &Shared,
     tls: &PeerTls,
@@ -60,8 +60,10 @@ pub(super) async fn dial(
     within(config.timing.handshake_timeout, async {
         let tcp = TcpStream::connect(address).await.map_err(broken)?;
         tcp.set_nodelay(true).map_err(broken)?;
-        let server_name = ServerName::try_from(peer_server_name(&config.cluster_id))
-            .map_err(|e| HandshakeError::Broken(format!("cluster id makes no DNS name: {e}")))?;
+        let server_name =
+            ServerName::try_from(peer_server_name(&config.cluster_id)).map_err(|e| {
+                HandshakeError::Broken(format!("cluster ID is not valid in a DNS name: {e}"))
+            })?;
         let connector = TlsConnector::from(std::sync::Arc::clone(&tls.client));
         let stream = connector
             .connect(server_name, buffered(tcp))
@@ -74,7 +76,7 @@ pub(super) async fn dial(
         send_hello(config, &mut stream).await?;
         let frame = read_frame(&mut stream, &mut received, address, &names).await?;
         if frame.kind == FrameKind::REFUSED {
-            let reason = format!("turned away: {}", String::from_utf8_lossy(&frame.body));
+            let reason = format!("rejected by peer: {}", String::from_utf8_lossy(&frame.body));
             let kind = RefusalKind::TurnedAway;
             return Err(refused(address, &names, None, kind, reason));
         }
@@ -85,7 +87,7 @@ pub(super) async fn dial(
     .await
 }
 
-/// Serves the handshake of a peer that dialled here.
+/// Performs the handshake on an inbound connection.
 pub(super) async fn accept(
     shared: &Shared,
     tls: &PeerTls,
@@ -111,7 +113,7 @@ pub(super) async fn accept(
                 Ok(Greeted { peer, stream, received })
             }
             Err(HandshakeError::IsThisNode) => {
-                // The dialling side is this very process: it recognises itself by the HELLO.
+                // This process dialled itself. The HELLO lets the dialler detect that.
                 send_hello(config, &mut stream).await?;
                 Err(HandshakeError::IsThisNode)
             }
@@ -119,7 +121,7 @@ pub(super) async fn accept(
                 let mut bytes = Vec::new();
                 let reason = refusal.reason.as_bytes();
                 append_frame(&mut bytes, version::HANDSHAKE, FrameKind::REFUSED, 0, reason);
-                // It is turned away whether or not it hears why.
+                // The peer is rejected even if the reason cannot be sent.
                 let _ = write(&mut stream, &bytes).await;
                 let _ = stream.shutdown().await;
                 Err(HandshakeError::Refused(refusal))
@@ -136,7 +138,7 @@ async fn within<T>(
 ) -> Result<T, HandshakeError> {
     match tokio::time::timeout(timeout, handshake).await {
         Ok(result) => result,
-        Err(_) => Err(HandshakeError::Broken("no answer in time".to_owned())),
+        Err(_) => Err(HandshakeError::Broken("handshake timed out".to_owned())),
     }
 }
 
@@ -152,8 +154,8 @@ fn tls_failed(address: SocketAddr, error: &std::io::Error) -> HandshakeError {
     }
     if let Some(alert) = alert_received(error).map(alert_in_words) {
         let reason = format!(
-            "it does not accept this broker's certificate (TLS alert {alert}): its peer authority is \
-             another than this cluster's, or its clock is wrong"
+            "peer does not accept this broker's certificate (TLS alert {alert}): it trusts a \
+             different peer CA, or its clock is wrong"
         );
         let unnamed = CertificateNames::default();
         return refused(address, &unnamed, None, kind, reason);
@@ -182,12 +184,12 @@ fn read_hello(
     frame: &Frame,
 ) -> Result<Hello, HandshakeError> {
     Hello::decode(frame).ok_or_else(|| {
-        let reason = "the first frame is no HELLO that this version can read".to_owned();
+        let reason = "the first frame is not a HELLO that this version can read".to_owned();
         refused(address, names, None, RefusalKind::Hello, reason)
     })
 }
 
-/// Takes the peer, or says why not.
+/// Accepts the peer, or returns the reason for rejecting it.
 fn judge(
     shared: &Shared,
     address: SocketAddr,
@@ -215,7 +217,7 @@ async fn send_hello(
 ) -> Result<(), HandshakeError> {
     let body = Hello::of(config)
         .encode()
-        .map_err(|e| HandshakeError::Broken(format!("encode HELLO: {e}")))?;
+        .map_err(|e| HandshakeError::Broken(format!("cannot encode HELLO: {e}")))?;
     let mut bytes = Vec::new();
     append_frame(&mut bytes, version::HANDSHAKE, FrameKind::HELLO, 0, &body);
     write(stream, &bytes).await

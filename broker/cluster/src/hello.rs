@@ -1,7 +1,7 @@
-//! What each side says of itself first, and what the other makes of it. Pure.
+//! Encodes and validates the HELLO frame of the peer handshake. Pure.
 //!
-//! A HELLO is a byte for its format and postcard. Brokers of before wire version 2 end it behind the
-//! name and leave alone what stands behind that, so what is new is appended.
+//! A HELLO is a format byte followed by postcard. Brokers older than wire version 2 ignore
+//! everything after the name, so new fields are appended.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use broker_tls::{CertificateNames, peer_server_name};
 /// Version byte before the encoded [`Hello`].
 const FORMAT: u8 = 1;
 
-/// What brokers of before wire version 2 say of themselves.
+/// The fields that predate wire version 2.
 #[derive(Serialize, Deserialize)]
 struct FirstPart {
     wire: (u16, u16),
@@ -26,14 +26,14 @@ struct FirstPart {
     name: String,
 }
 
-/// What is behind it.
+/// The fields appended in wire version 2.
 #[derive(Serialize, Deserialize)]
 struct SecondPart {
     feature_level_max: u16,
     program: String,
 }
 
-/// What a broker says of itself.
+/// A broker's identity and supported versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) cluster_id: String,
@@ -43,7 +43,7 @@ pub(super) struct Hello {
 }
 
 impl Hello {
-    /// What this broker says.
+    /// This broker's HELLO.
     pub(super) fn of(config: &LinksConfig) -> Self {
         Self {
             cluster_id: config.cluster_id.clone(),
@@ -69,7 +69,7 @@ impl Hello {
         postcard::to_extend(&second, body)
     }
 
-    /// What a frame says; `None` when it is no HELLO that this version can read.
+    /// Decodes a frame; `None` unless it is a HELLO that this version can read.
     pub(super) fn decode(frame: &Frame) -> Option<Self> {
         let (FrameKind::HELLO, Some((&FORMAT, encoded))) = (frame.kind, frame.body.split_first())
         else {
@@ -96,34 +96,33 @@ impl Hello {
     }
 }
 
-/// What a peer is held against.
+/// The requirements that a peer must meet.
 pub(super) struct Expected<'a> {
     pub(super) config: &'a LinksConfig,
     /// The cluster's feature level.
     pub(super) feature_level: u16,
-    /// The name of the broker that has the node id which the peer says is its own.
+    /// The member that owns the node ID presented by the peer.
     pub(super) owner: Option<String>,
 }
 
-/// Why a peer is not taken.
+/// Why a HELLO is not accepted.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Unfit {
-    /// It is this very node.
+    /// The node has connected to itself.
     IsThisNode,
-    /// It is turned away.
+    /// The peer is rejected.
     Refused(RefusalKind, String),
 }
 
 impl Expected<'_> {
-    /// Whether the peer is of this cluster, is who its certificate says, and speaks and knows what
-    /// it has to; the version of the link.
+    /// Checks the peer's cluster, identity and versions. Returns the negotiated link version.
     pub(super) fn check(&self, names: &CertificateNames, hello: &Hello) -> Result<u16, Unfit> {
         self.check_identity(names, hello)?;
         let (ours, theirs) = (&self.config.speaks, &hello.speaks);
         let Some(version) = ours.agree(theirs) else {
             let text = format!(
-                "it runs version {} and speaks link protocol {} to {}, this broker runs version {} and \
-                 speaks {} to {}: upgrade the older one by way of a version that speaks both",
+                "peer runs version {} with link protocol {} to {}, this broker runs version {} \
+                 with {} to {}: upgrade the older broker through a version that supports both",
                 theirs.program,
                 theirs.wire.0,
                 theirs.wire.1,
@@ -135,8 +134,8 @@ impl Expected<'_> {
         };
         if theirs.feature_level_max < self.feature_level {
             let text = format!(
-                "it runs version {} and knows feature levels up to {}, the cluster is at {}: run the \
-                 version there that the other brokers run ({})",
+                "peer runs version {} and supports feature levels up to {}, the cluster is at {}: \
+                 upgrade it to the version that the other brokers run ({})",
                 theirs.program, theirs.feature_level_max, self.feature_level, ours.program
             );
             return Err(Unfit::Refused(RefusalKind::FeatureLevel, text));
@@ -151,8 +150,8 @@ impl Expected<'_> {
             return refuse(
                 RefusalKind::Cluster,
                 format!(
-                    "broker is of cluster {}, this is cluster {}: one of them has another's \
-                     address; look at peers.discovery",
+                    "broker belongs to cluster {}, this is cluster {}: one of them has a wrong \
+                     peer address; check peers.discovery",
                     hello.cluster_id, config.cluster_id
                 ),
             );
@@ -160,7 +159,7 @@ impl Expected<'_> {
         if !names.cluster_ids.contains(&config.cluster_id.to_ascii_lowercase()) {
             let wanted = peer_server_name(&config.cluster_id);
             let text = format!(
-                "certificate lacks the name {wanted}: give the broker one of this cluster's authority"
+                "certificate lacks the name {wanted}: use a certificate issued by this cluster's CA"
             );
             return refuse(RefusalKind::Cluster, text);
         }
@@ -169,7 +168,7 @@ impl Expected<'_> {
             return refuse(
                 RefusalKind::Name,
                 format!(
-                    "broker calls itself {}, its certificate calls it {certified}: start it with its \
+                    "broker is named {}, but its certificate is for {certified}: start it with its \
                      own --name and certificate",
                     hello.name
                 ),
@@ -199,7 +198,7 @@ impl Expected<'_> {
     }
 }
 
-/// A refusal with what is known of the peer.
+/// Builds a refusal from the known peer details.
 pub(super) fn refusal(
     address: SocketAddr,
     names: &CertificateNames,

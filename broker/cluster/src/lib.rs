@@ -1,7 +1,7 @@
-//! The cluster side of a broker: peer links and the meta group's consensus.
+//! Broker clustering: peer links, Raft and storage.
 //!
-//! Layer: above storage, below the hub and the admin API. IO; runs on the `cluster` thread. It
-//! knows no MQTT rules: those are `broker_core`'s.
+//! Layer: above storage, below the hub and the admin API. IO; runs on the `cluster` thread. MQTT
+//! semantics are in `broker_core`.
 
 mod accept;
 mod closings;

@@ -1,4 +1,4 @@
-//! What the peer links are told, what they tell, and who serves them. Types only.
+//! Configuration, event, status and handler types for peer links.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,37 +11,37 @@ use super::frame::FRAME_BODY_BYTES_MAX;
 use super::replier::Replier;
 use super::version::Speaks;
 
-/// Who this node is to its peers, and how it reaches them.
+/// This node's identity and peer connection settings.
 #[derive(Debug, Clone)]
 pub struct LinksConfig {
     /// This node.
     pub node_id: NodeId,
     /// This broker's name, which its peer certificate carries as common name.
     pub name: String,
-    /// The cluster's identity; a peer of another is refused.
+    /// The cluster ID. Peers with a different one are refused.
     pub cluster_id: String,
-    /// What this broker speaks; the default is all that it can.
+    /// The advertised versions; by default, all that this broker supports.
     pub speaks: Speaks,
-    /// Where peers may be found.
+    /// The peer discovery method.
     pub discovery: Discovery,
     /// Intervals; the default is the production setting.
     pub timing: LinkTiming,
 }
 
-/// Intervals of the links.
+/// Peer link intervals and timeouts.
 #[derive(Debug, Clone, Copy)]
 pub struct LinkTiming {
-    /// Between two PINGs on a dialled link.
+    /// Interval between PINGs on an outbound link.
     pub ping_interval: Duration,
-    /// Ping intervals in a row without a byte received after which a link counts as dead.
+    /// Consecutive ping intervals without traffic after which a link counts as dead.
     pub silent_intervals_max: u32,
-    /// From the connect to the end of the handshake.
+    /// Timeout for connecting and completing the handshake.
     pub handshake_timeout: Duration,
-    /// First wait before a dial is tried again; doubles up to `backoff_max`, with jitter.
+    /// Initial reconnect backoff; doubles up to `backoff_max`, with jitter.
     pub backoff_min: Duration,
-    /// Longest wait before a dial is tried again.
+    /// Maximum reconnect backoff.
     pub backoff_max: Duration,
-    /// Between two rounds of discovery.
+    /// Interval between discovery rounds.
     pub discovery_interval: Duration,
 }
 
@@ -58,7 +58,7 @@ impl Default for LinkTiming {
     }
 }
 
-/// Why a frame did not reach a peer, or its answer did not come back.
+/// Why a send or request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
     /// There is no link to this node now.
@@ -67,27 +67,27 @@ pub enum LinkError {
         /// The node.
         node: NodeId,
     },
-    /// The link closed before the answer came; the request may have been served.
+    /// The link closed before the response arrived. The request may have been processed.
     #[error("link to node {node} closed")]
     Closed {
         /// The node.
         node: NodeId,
     },
-    /// The peer answered that it can't serve this.
+    /// The peer returned an error.
     #[error("node {node} refused: {reason}")]
     Refused {
         /// The node.
         node: NodeId,
-        /// What it said.
+        /// The peer's error message.
         reason: String,
     },
-    /// The link has as many unanswered requests, or as many unsent bytes, as it may.
+    /// The link is at its limit of outstanding requests or unsent bytes.
     #[error("link to node {node} is overloaded")]
     Overloaded {
         /// The node.
         node: NodeId,
     },
-    /// The body is longer than a frame's may be.
+    /// The body exceeds the maximum frame size.
     #[error("frame body of {bytes} bytes is longer than {FRAME_BODY_BYTES_MAX}")]
     TooLong {
         /// The body's length.
@@ -95,32 +95,31 @@ pub enum LinkError {
     },
 }
 
-/// What happened to a link. Events of one node come in order.
+/// A link state change. Events for one node arrive in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// The link that this node dialled is up: requests to the node can be made.
+    /// The outbound link is up, so requests can be sent to the node.
     Up {
         /// The node.
         node: NodeId,
         /// Its broker's name.
         name: String,
     },
-    /// The link that this node dialled is gone; all its requests failed.
+    /// The outbound link is down, and its pending requests have failed.
     Down {
         /// The node.
         node: NodeId,
         /// Its broker's name.
         name: String,
     },
-    /// The node has dialled here, perhaps again: its requests may come. What an older link of it
-    /// left half said is not said on.
+    /// A new inbound link is up. Partial messages from an older link will not be continued.
     Accepted {
         /// The node.
         node: NodeId,
         /// Its broker's name.
         name: String,
     },
-    /// The last link that the node dialled here is gone.
+    /// The node's last inbound link has closed.
     AcceptedClosed {
         /// The node.
         node: NodeId,
@@ -129,61 +128,60 @@ pub enum LinkEvent {
     },
 }
 
-/// Serves what peers send. Called on the cluster thread, between two reads of a link: must not
-/// block and should be brief; what takes longer goes to a task that holds the [`Replier`].
+/// Handles peer frames on the cluster thread, between socket reads. It must not block: move slow
+/// work to a task that owns the [`Replier`].
 pub trait PeerHandler: Send + Sync + 'static {
-    /// A frame of a kind that this handler serves. `replier` of a one-way frame does nothing.
-    /// Frames of one link come in the order in which the peer sent them.
+    /// Handles a frame. Frames on a link arrive in order. `replier` is a no-op for one-way frames.
     fn peer_frame(&self, from: NodeId, kind: u8, body: Bytes, replier: Replier);
 
-    /// A link came or went.
+    /// Handles a link state change.
     fn link_event(&self, event: &LinkEvent);
 }
 
-/// A peer that was turned away, or that turned this node away.
+/// A peer that was rejected, or that rejected this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     /// Its address.
     pub address: SocketAddr,
     /// Common name of its certificate, where one was seen.
     pub common_name: Option<String>,
-    /// The cluster it says, or its certificate says, that it is of.
+    /// The cluster ID in its HELLO or certificate.
     pub cluster_id: Option<String>,
-    /// The node that it says it is.
+    /// The node ID that it presented.
     pub node_id: Option<NodeId>,
-    /// The name that it gives itself.
+    /// The name that it presented.
     pub name: Option<String>,
-    /// Why, as the metric names it.
+    /// The reason, as a metric label.
     pub kind: RefusalKind,
-    /// Why, in words.
+    /// The human-readable reason.
     pub reason: String,
 }
 
-/// Why a peer is refused, as the metric `peer_refusals_total` names it.
+/// Why a peer was refused: the label of `peer_refusals_total`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusalKind {
-    /// Its certificate, or this broker's in its eyes.
+    /// Either side rejected the other's certificate.
     Certificate,
-    /// It begins with something else than a HELLO.
+    /// The first frame is not a HELLO.
     Hello,
-    /// It is of another cluster.
+    /// The peer belongs to another cluster.
     Cluster,
-    /// Its name is not that of its certificate.
+    /// The peer's name does not match its certificate.
     Name,
-    /// Its node id is another broker's.
+    /// The peer uses another broker's node ID.
     NodeId,
-    /// It speaks no version that this broker speaks.
+    /// There is no common protocol version.
     Version,
-    /// It can't read what the cluster writes.
+    /// The peer does not support the cluster's feature level.
     FeatureLevel,
-    /// A frame is too long, or of another version than the link.
+    /// A frame is too large or has the wrong version.
     Frame,
-    /// It is the one that refuses this broker.
+    /// The peer rejected this broker.
     TurnedAway,
 }
 
 impl RefusalKind {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 9] = [
         Self::Certificate,
         Self::Hello,
@@ -213,37 +211,37 @@ impl RefusalKind {
     }
 }
 
-/// A node to which requests can be made now.
+/// A node with an established outbound link.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveNode {
     /// The node.
     pub node: NodeId,
     /// Its broker's name.
     pub name: String,
-    /// Where it was dialled.
+    /// The dialled address.
     pub address: SocketAddr,
     /// Version of the link.
     pub version: u16,
 }
 
-/// The links as the status report and the metrics show them.
+/// Link state for the status report and metrics.
 #[derive(Debug, Clone, Default)]
 pub struct LinksStatus {
-    /// Nodes with a link dialled from here.
+    /// Nodes with an outbound link.
     pub live: Vec<LiveNode>,
-    /// Nodes with a link accepted here.
+    /// Nodes with an inbound link.
     pub accepted: Vec<NodeId>,
-    /// The last refusals, newest last; one that repeats stands once.
+    /// Recent refusals, deduplicated, newest last.
     pub refusals: Vec<Refusal>,
-    /// How often each kind was met, since the start, in the order of [`RefusalKind::ALL`].
+    /// Refusals since startup, in the order of [`RefusalKind::ALL`].
     pub refused: [u64; RefusalKind::ALL.len()],
-    /// Names, or watches, that the last round of discovery got nothing from.
+    /// Names or watches that failed in the last discovery round.
     pub discovery_problems: u64,
     /// Droppable frames that were dropped because a peer read too slowly, since the start.
     pub frames_dropped: u64,
     /// Links closed because a peer read too slowly, since the start.
     pub links_overloaded: u64,
-    /// Links that this node dialled and that ended for any reason, since the start.
+    /// Outbound links closed for any reason since startup.
     pub links_closed: u64,
     /// The peers whose link keeps closing.
     pub unstable: Vec<String>,

@@ -1,8 +1,8 @@
-//! The registry of peer links and what the rest of the broker may do with them.
+//! The registry of peer links, and the API for sending on them.
 //!
-//! A node dials every peer it discovers and sends its requests on the link that it dialled; it
-//! serves requests on the links that it accepted. So two nodes share two connections, and an
-//! answer travels on the connection of its request.
+//! A node dials every discovered peer. It sends requests on outbound links and serves them on
+//! inbound links, so each pair of nodes has two connections. A response uses the same connection as
+//! its request.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -29,7 +29,7 @@ use broker_process::sync::lock;
 use broker_process::vital;
 use broker_tls::PeerTls;
 
-/// Most connections accepted from one node at a time (an old one may be dying yet).
+/// Maximum inbound connections per node (an old one may still be closing).
 const ACCEPTED_PER_NODE_MAX: usize = 4;
 
 /// Counters of all links together.
@@ -42,12 +42,12 @@ pub(super) struct Counters {
 
 pub(super) struct Shared {
     pub(super) config: LinksConfig,
-    /// `None`: this node stands alone; nothing is dialled or accepted.
+    /// `None` on a stand-alone broker, which has no links.
     pub(super) tls: Option<Arc<ArcSwap<PeerTls>>>,
     pub(super) counters: Arc<Counters>,
     pub(super) discovery: Mutex<Discovery>,
     pub(super) discovery_changed: Notify,
-    /// What the last round of discovery could not look at.
+    /// Failures in the last discovery round.
     pub(super) discovery_problems: AtomicU64,
     pub(super) stop: watch::Sender<bool>,
     pub(super) handlers: Handlers,
@@ -73,14 +73,14 @@ pub struct Links {
 }
 
 impl Links {
-    /// Prepares the links; nothing is dialled or accepted before [`Links::start`].
-    /// `tls` is read at each new connection, so storing into it is how certificates change.
+    /// Creates the links, idle until [`Links::start`]. Each new connection reads `tls`, so storing
+    /// a new value rotates the certificates.
     #[must_use]
     pub fn new(config: LinksConfig, tls: Arc<ArcSwap<PeerTls>>) -> Self {
         Self::prepared(config, Some(tls))
     }
 
-    /// The links of a node that stands alone: there are none, ever.
+    /// Creates the permanently empty registry of a stand-alone broker.
     #[must_use]
     pub fn alone(config: LinksConfig) -> Self {
         Self::prepared(config, None)
@@ -104,7 +104,7 @@ impl Links {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Has `handler` serve the frames of `kinds`, also on links that stand, and hear of links from now on.
+    /// Registers `handler` for `kinds`, including on existing links, and for future link events.
     pub fn serve(&self, kinds: RangeInclusive<u8>, handler: Arc<dyn PeerHandler>) {
         let added = [(kinds, handler)];
         self.shared.handlers.rcu(|handlers| [handlers.as_slice(), &added].concat());
@@ -113,8 +113,8 @@ impl Links {
     /// Starts accepting on `listener` (already bound) and dialling. Runs on the current runtime.
     pub fn start(&self, listener: tokio::net::TcpListener) {
         let accepting = accept::run(Arc::clone(&self.shared), listener);
-        tokio::spawn(vital::task("the acceptor of peers", accepting));
-        tokio::spawn(vital::task("the dialler of peers", dial::run(Arc::clone(&self.shared))));
+        tokio::spawn(vital::task("the peer acceptor", accepting));
+        tokio::spawn(vital::task("the peer discovery task", dial::run(Arc::clone(&self.shared))));
     }
 
     /// Closes every link and stops accepting and dialling. Waiting requests fail.
@@ -126,15 +126,15 @@ impl Links {
         }
     }
 
-    /// Replaces where peers are looked for; links that stand are kept.
+    /// Replaces the discovery method. Established links are kept.
     pub fn set_discovery(&self, discovery: Discovery) {
         *lock(&self.shared.discovery) = discovery;
         self.shared.discovery_changed.notify_one();
     }
 
-    /// Asks `node` and waits for its answer. The frame is queued at once, so requests made one
-    /// after another arrive in that order, awaited or not. Waits as long as the link lives: bound
-    /// it with a timeout. Dropping the future gives the answer up.
+    /// Sends a request and awaits the response. The frame is queued immediately, so requests arrive
+    /// in call order even if not awaited. The caller must add a timeout. Dropping the future
+    /// discards the response.
     pub fn request(
         &self,
         node: NodeId,
@@ -145,7 +145,7 @@ impl Links {
         async move { call?.await }
     }
 
-    /// Sends one way. `Ok` means queued, not received.
+    /// Sends a one-way frame. `Ok` means queued, not received.
     ///
     /// # Errors
     /// `NoLink`, `Closed`, `TooLong`; `Overloaded` when the peer reads so slowly that the link had
@@ -154,8 +154,8 @@ impl Links {
         self.link(node)?.send(kind, body)
     }
 
-    /// Sends one way what may be lost (QoS 0): dropped and counted while the peer reads too
-    /// slowly. `Ok(false)` means dropped.
+    /// Sends a best-effort (QoS 0) frame. If the peer reads too slowly, drops and counts it, and
+    /// returns `Ok(false)`.
     ///
     /// # Errors
     /// `NoLink`, `Closed`, `TooLong`.
@@ -163,39 +163,38 @@ impl Links {
         self.link(node)?.send_droppable(kind, body)
     }
 
-    /// False while the link to `node` has more to write than droppable frames may cause.
+    /// False while the link's send buffer exceeds the limit for droppable frames.
     #[must_use]
     pub fn has_room(&self, node: NodeId) -> bool {
         self.link(node).ok().is_none_or(|link| link.has_room())
     }
 
-    /// Whether requests can be made to `node` now.
+    /// Whether the outbound link to `node` is up.
     #[must_use]
     pub fn is_live(&self, node: NodeId) -> bool {
         lock(&self.shared.registry).dialled.contains_key(&node)
     }
 
-    /// The nodes to which requests can be made now.
+    /// The nodes with an outbound link.
     #[must_use]
     pub fn live(&self) -> Vec<NodeId> {
         lock(&self.shared.registry).dialled.keys().copied().collect()
     }
 
-    /// The nodes that can make requests here now.
+    /// The nodes with an inbound link.
     #[must_use]
     pub fn accepted(&self) -> Vec<NodeId> {
         lock(&self.shared.registry).accepted.keys().copied().collect()
     }
 
-    /// Highest feature level that a node knows to which requests can be made now, by its own word.
+    /// Highest feature level that a connected node advertises.
     #[must_use]
     pub fn feature_level_max(&self, node: NodeId) -> Option<u16> {
         let registry = lock(&self.shared.registry);
         registry.dialled.get(&node).map(|connection| connection.peer().feature_level_max)
     }
 
-    /// Tells the cluster's feature level: peers that do not know it are refused from now on, and
-    /// links with such peers closed.
+    /// Sets the cluster's feature level. Peers that do not support it are disconnected and refused.
     pub fn set_feature_level(&self, level: u16) {
         self.shared.feature_level.store(level, Ordering::Relaxed);
         let registry = lock(&self.shared.registry);
@@ -206,7 +205,7 @@ impl Links {
         }
     }
 
-    /// Tells who the members are: a peer that has the node id of another one is refused.
+    /// Sets the member names. A peer that uses another member's node ID is refused.
     pub fn set_members(&self, members: BTreeMap<NodeId, String>) {
         *lock(&self.shared.members) = members;
     }
@@ -252,8 +251,7 @@ impl Links {
     }
 }
 
-/// Takes the connection out of the registry, also when a handler panics: what stayed behind
-/// would keep a new link from taking its place.
+/// Unregisters the connection on drop, even after a panic. A stale entry would block new links.
 pub(super) struct Registered<'a> {
     pub(super) shared: &'a Shared,
     pub(super) connection: &'a Arc<Connection>,
@@ -267,7 +265,7 @@ impl Drop for Registered<'_> {
 }
 
 impl Shared {
-    /// What a peer that says that it is `node` is held against.
+    /// The requirements for a peer that identifies itself as `node`.
     pub(super) fn expected(&self, node: NodeId) -> Expected<'_> {
         let member = lock(&self.members).get(&node).cloned();
         let linked = || {
@@ -282,7 +280,7 @@ impl Shared {
         }
     }
 
-    /// Keeps a refusal for the status report, and logs it when it is a new one.
+    /// Records a refusal for the status report, and logs it if it is new.
     pub(super) fn refuse(&self, what: &str, refusal: Refusal) {
         let logged = refusal.clone();
         let Some(left_out) = lock(&self.refusals).note(Instant::now(), refusal) else { return };
@@ -299,7 +297,7 @@ impl Shared {
         );
     }
 
-    /// Tells of the end of a link; one that a peer broke is a refusal.
+    /// Returns why a link closed, and records a protocol violation as a refusal.
     pub(super) fn ended(&self, peer: &Peer, end: LinkEnd) -> &'static str {
         match end {
             LinkEnd::Closed(reason) => reason,
@@ -319,7 +317,7 @@ impl Shared {
         }
     }
 
-    /// Takes a dialled connection in; false when the node already has one that lives.
+    /// Registers an outbound connection; false if the node already has a live one.
     pub(super) fn add_dialled(&self, connection: &Arc<Connection>) -> bool {
         let peer = connection.peer();
         {
@@ -333,7 +331,7 @@ impl Shared {
         true
     }
 
-    /// Takes a dialled connection out again.
+    /// Unregisters an outbound connection.
     pub(super) fn remove_dialled(&self, connection: &Arc<Connection>) {
         let peer = connection.peer();
         {
@@ -350,8 +348,8 @@ impl Shared {
         self.tell(&LinkEvent::Down { node: peer.node, name: peer.name.clone() });
     }
 
-    /// Takes an accepted connection in. The newest of a node is the one it uses, so the oldest
-    /// beyond the limit is closed.
+    /// Registers an inbound connection. A peer uses its newest, so the oldest is closed at the
+    /// limit.
     pub(super) fn add_accepted(&self, connection: &Arc<Connection>) {
         let peer = connection.peer();
         {
@@ -365,7 +363,7 @@ impl Shared {
         self.tell(&LinkEvent::Accepted { node: peer.node, name: peer.name.clone() });
     }
 
-    /// Takes an accepted connection out again.
+    /// Unregisters an inbound connection.
     pub(super) fn remove_accepted(&self, connection: &Arc<Connection>) {
         let peer = connection.peer();
         let was_last = {

@@ -1,7 +1,7 @@
-//! Who a data directory is: its node id, its cluster and its broker's name. IO.
+//! A data directory's identity: node ID, cluster ID and broker name. IO.
 //!
-//! Written when the directory is first used. A directory with data of another cluster is refused, so
-//! that a disk that was attached to the wrong broker harms neither cluster.
+//! It is written on first use. A directory with another cluster's data is rejected, so that a disk
+//! attached to the wrong broker harms neither cluster.
 
 use std::fs;
 use std::io;
@@ -23,7 +23,7 @@ pub const FILE_NAME: &str = "identity.json";
 /// The identity of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Random, drawn when the directory was first used.
+    /// Generated randomly when the directory is first used.
     pub node_id: NodeId,
     /// The cluster that the directory belongs to.
     pub cluster_id: String,
@@ -35,19 +35,19 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The file can't be read or written.
-    #[error("access the identity file {}", path.display())]
+    #[error("cannot access the identity file {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The file is not what was written.
+    /// The file is corrupt.
     #[error("identity file {} is damaged: restore it, or start with an empty data directory", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The parse error.
         source: serde_json::Error,
     },
     /// The node id is not 16 hexadecimal digits.
@@ -55,10 +55,10 @@ pub enum IdentityError {
     BadNodeId {
         /// The file.
         path: PathBuf,
-        /// What stands there.
+        /// The invalid value.
         found: String,
     },
-    /// A later version has written it.
+    /// A newer version wrote the file.
     #[error("identity file {} has version {version}, this broker reads up to {VERSION}: run a newer one", path.display())]
     Newer {
         /// The file.
@@ -74,9 +74,9 @@ pub enum IdentityError {
     ForeignCluster {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The recorded owner.
         found: String,
-        /// Whose it should be.
+        /// The expected owner.
         expected: String,
     },
     /// The directory belongs to another broker of the cluster.
@@ -87,23 +87,23 @@ pub enum IdentityError {
     ForeignBroker {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The recorded owner.
         found: String,
-        /// Whose it should be.
+        /// The expected owner.
         expected: String,
     },
-    /// The directory belongs to a cluster, this broker stands alone.
+    /// The directory belongs to a cluster, but this broker is stand-alone.
     #[error(
-        "data directory {} belongs to cluster {found}, this broker stands alone: give it another \
-         one, or the configuration of its cluster", path.display()
+        "data directory {} belongs to cluster {found}, but this broker is stand-alone: use another \
+         directory, or that cluster's configuration", path.display()
     )]
     OfACluster {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The recorded owner.
         found: String,
     },
-    /// The directory has a log but nothing says whose.
+    /// The directory has a log but no identity file.
     #[error(
         "data directory {} holds a log but no identity file: restore {FILE_NAME}, or start with an \
          empty directory", path.display()
@@ -112,8 +112,8 @@ pub enum IdentityError {
         /// The directory.
         path: PathBuf,
     },
-    /// The system gives no random numbers.
-    #[error("draw a node id: the system gives no random numbers")]
+    /// The system random number generator failed.
+    #[error("cannot generate a node ID: the system random number generator failed")]
     NoRandomness,
 }
 
@@ -132,12 +132,12 @@ struct FileVersion {
 }
 
 impl Identity {
-    /// Reads the directory's identity, or gives it one when it is new. A directory of another
-    /// cluster counts as new if it has never held Raft state.
+    /// Reads the directory's identity, or creates one if it is new. Another cluster's directory
+    /// counts as new if it has never held Raft state.
     ///
     /// # Errors
-    /// `ForeignCluster` and `ForeignBroker` when it belongs to someone else, `Missing` when it
-    /// holds a log without an identity, and what can be wrong with the file.
+    /// `ForeignCluster` or `ForeignBroker` for another owner, `Missing` for a log without an
+    /// identity, and file errors.
     pub fn open(
         directory: &DataDirectory,
         cluster_id: &str,
@@ -176,12 +176,11 @@ impl Identity {
     }
 }
 
-/// What the id of a cluster begins with that a broker has founded itself.
+/// The cluster ID prefix of a stand-alone broker.
 const ALONE: &str = "alone";
 
 impl Identity {
-    /// As [`Identity::open`], for a broker that stands alone: its cluster is one that the directory
-    /// names, or a new one.
+    /// Like [`Identity::open`], for a stand-alone broker: uses the stored cluster ID or a new one.
     ///
     /// # Errors
     /// As [`Identity::open`], and `OfACluster` when an operator has issued the cluster's id.
@@ -201,9 +200,8 @@ impl Identity {
         Self::open(directory, &cluster_id, name)
     }
 
-    /// Gives the directory of a broker that stands alone an identity again, after the one that it had
-    /// was set aside: of the node that its log and snapshots are of, if they are of any. The cluster
-    /// is a new one: nobody else knew the one before.
+    /// Recreates a stand-alone broker's identity after the old file was quarantined. It keeps the
+    /// node ID of any log and snapshots. The cluster ID is new, as no peer knew the old one.
     ///
     /// # Errors
     /// `Io`, `NoRandomness`.
@@ -237,7 +235,7 @@ impl Identity {
 }
 
 impl IdentityError {
-    /// Whether the file is not what was written, by this version.
+    /// Whether the file is corrupt.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
         matches!(self, Self::Damaged { .. } | Self::BadNodeId { .. })
@@ -274,7 +272,7 @@ fn create(
     let failed = |source| IdentityError::Io { path: path.clone(), source };
     let has_log = fs::read_dir(directory.log_path()).map_err(failed)?.next().is_some();
     if has_log {
-        // A new id for an old log would be two nodes in one.
+        // A new ID with an old log would conflate two nodes.
         return Err(IdentityError::Missing { path: directory.path().to_owned() });
     }
     assign(path, cluster_id, name)

@@ -1,4 +1,4 @@
-//! What is kept of refused peers, and how much of it is logged. Pure: the time is given.
+//! Records refused peers and rate-limits their log lines. Pure: time is a parameter.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -8,10 +8,10 @@ use super::link_types::{Refusal, RefusalKind};
 /// Refusals kept for the status report, newest last.
 const KEPT: usize = 16;
 
-/// Lines logged within [`LOG_WINDOW`]; a peer that claims to be another each time fills no log.
+/// Maximum lines per [`LOG_WINDOW`], so that a peer that varies its identity cannot flood the log.
 const LOGGED_MAX: u32 = 20;
 
-/// Over which lines are counted.
+/// The rate limit window.
 const LOG_WINDOW: Duration = Duration::from_secs(60);
 
 /// The refusals of this process.
@@ -20,13 +20,13 @@ pub(super) struct Refusals {
     kept: VecDeque<Refusal>,
     counts: [u64; RefusalKind::ALL.len()],
     window: Option<(Instant, u32)>,
-    /// Lines left out since the last one.
+    /// Lines suppressed since the last logged one.
     left_out: u64,
 }
 
 impl Refusals {
-    /// Counts and keeps one; gives how many lines were left out before it when it is to be logged.
-    /// One that is kept already is not logged again: peers try for ever.
+    /// Records a refusal. If it should be logged, returns the number of lines suppressed before it.
+    /// Duplicates are not logged, because peers retry indefinitely.
     pub(super) fn note(&mut self, now: Instant, refusal: Refusal) -> Option<u64> {
         self.counts[refusal.kind as usize] += 1;
         // A dialling peer has a new port each time.
@@ -55,12 +55,12 @@ impl Refusals {
         Some(std::mem::take(&mut self.left_out))
     }
 
-    /// Those that are kept, newest last.
+    /// The recorded refusals, newest last.
     pub(super) fn kept(&self) -> Vec<Refusal> {
         self.kept.iter().cloned().collect()
     }
 
-    /// How often each kind was met.
+    /// Refusal counts by kind.
     pub(super) const fn counts(&self) -> [u64; RefusalKind::ALL.len()] {
         self.counts
     }

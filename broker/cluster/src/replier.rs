@@ -1,16 +1,15 @@
-//! The answer to one request of a peer, and the link that it goes back on.
+//! Sends the response to a peer's request.
 
 use std::sync::Arc;
 
-/// The link that a request came on, for its answer.
+/// The link on which a response is sent.
 pub trait AnswerSink: Send + Sync {
-    /// Takes the answer to the request of this number, or why there is none. A link that has closed
-    /// meanwhile is nobody's concern any more.
+    /// Sends the response or error for request `id`. Does nothing if the link has closed.
     fn answer(&self, id: u64, answer: Result<&[u8], &str>);
 }
 
-/// Answers one request of a peer; may be kept and used later, from any task. Dropped without an
-/// answer, it tells the peer that there will be none.
+/// Responds to one peer request, at any time and from any task. Dropping it unused sends an error
+/// response.
 #[must_use]
 pub struct Replier {
     sink: Option<Arc<dyn AnswerSink>>,
@@ -18,7 +17,7 @@ pub struct Replier {
 }
 
 impl Replier {
-    /// Answers the request of this number.
+    /// Creates a replier for request `id`.
     pub fn new(sink: Arc<dyn AnswerSink>, id: u64) -> Self {
         Self { sink: Some(sink), id }
     }
@@ -28,20 +27,20 @@ impl Replier {
         Self { sink: None, id: 0 }
     }
 
-    /// Whether the peer waits for an answer; false for a one-way frame.
+    /// Whether the peer expects a response; false for a one-way frame.
     #[must_use]
     pub fn is_awaited(&self) -> bool {
         self.sink.is_some()
     }
 
-    /// Answers. A link that has closed meanwhile is nobody's concern any more.
+    /// Sends the response. Does nothing if the link has closed.
     pub fn reply(mut self, body: &[u8]) {
         if let Some(sink) = self.sink.take() {
             sink.answer(self.id, Ok(body));
         }
     }
 
-    /// Answers that there is no answer, and why.
+    /// Sends an error response.
     pub fn fail(mut self, reason: &str) {
         self.send_failure(reason);
     }

@@ -1,24 +1,24 @@
-//! The versions that brokers speak to each other, and how two of them agree on one. Pure.
+//! Peer protocol version negotiation. Pure.
 //!
-//! A link has one version, that of all its frames: the newest that both ends speak. What the log and
-//! the snapshots hold is another matter: the cluster's feature level says so.
+//! All frames on a link use the newest version that both ends support. Log and snapshot formats are
+//! governed separately, by the cluster's feature level.
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 /// The version of the handshake's own frames, which never changes.
 pub(super) const HANDSHAKE: u16 = 1;
 
-/// The first version whose frames say which version they are of.
+/// The first version whose frames include a version byte.
 pub(super) const NAMED_IN_FRAMES: u16 = 2;
 
-/// What a broker speaks and knows; each end of a link tells the other.
+/// The versions that a broker supports, exchanged in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Speaks {
-    /// Versions of the link protocol, from and to.
+    /// Minimum and maximum link protocol version.
     pub wire: (u16, u16),
     /// Highest feature level that it can read.
     pub feature_level_max: u16,
-    /// Version of the program, for people.
+    /// The binary's version, for display.
     pub program: String,
 }
 
@@ -33,7 +33,7 @@ impl Default for Speaks {
 }
 
 impl Speaks {
-    /// The version of a link between the two; `None`: they have none in common.
+    /// Negotiates the link version; `None` if there is no common version.
     #[must_use]
     pub fn agree(&self, other: &Self) -> Option<u16> {
         let (newest, oldest) = (self.wire.1.min(other.wire.1), self.wire.0.max(other.wire.0));

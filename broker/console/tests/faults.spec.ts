@@ -21,7 +21,7 @@ test("reports a failed broker while a trace continues", async ({ page }) => {
   await repeatUntil(() => survivor.publishAsync("after/death", ""), row(page, "after/death"));
   await page.getByRole("link", { name: "Overview" }).click();
   await expect(page.getByRole("banner")).toContainText("Degraded");
-  await expect(page.getByRole("listitem").filter({ hasText: /fleet-2 does not answer.*Next:/s })).toBeVisible();
+  await expect(page.getByRole("listitem").filter({ hasText: /fleet-2 is not responding.*Next:/s })).toBeVisible();
   await expect(row(page, "fleet-2")).toContainText("Unreachable");
   await expectUsable(page, "fault-broker");
   cluster().heal();

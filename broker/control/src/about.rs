@@ -7,7 +7,7 @@ use crate::batch::Batch;
 use crate::failure::Failure;
 use crate::response::{Data, Responses};
 
-/// A listener, in the words of `listListeners`.
+/// A listener, as reported by `listListeners`.
 #[derive(Debug, Clone, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ListenerFacts {
@@ -15,7 +15,7 @@ pub struct ListenerFacts {
     pub port: u16,
     /// `mqtt` or `mqtt+websockets`.
     pub protocol: &'static str,
-    /// Its address, unless it listens on all.
+    /// The bind address, unless it listens on all interfaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_address: Option<String>,
     /// The path of a Unix socket.
@@ -25,7 +25,7 @@ pub struct ListenerFacts {
     pub tls: bool,
 }
 
-/// The facts that a broker gives about itself.
+/// The listeners and plugins that a broker reports.
 #[derive(Debug, Clone)]
 pub struct About {
     listeners: Value,
@@ -41,7 +41,7 @@ impl About {
         Self { listeners: json!({"listeners": listeners}), plugins: json!({"plugins": plugins}) }
     }
 
-    /// Answers `listListeners` and `listPlugins`.
+    /// Handles `listListeners` and `listPlugins`.
     pub fn answer(&self, batch: &Batch) -> Responses {
         let table = [("listListeners", &self.listeners), ("listPlugins", &self.plugins)];
         batch.answer(|command| {

@@ -1,4 +1,4 @@
-//! Splits a message into its commands, and reads their fields.
+//! Parses a `$CONTROL` message into a batch of commands.
 
 use broker_policy::PasswordHash;
 use broker_policy::document::fields::{field, text};
@@ -8,12 +8,12 @@ use serde_json::{Map, Value};
 use crate::failure::Failure;
 use crate::response::{Data, Response, Responses};
 
-/// Longest message, in bytes.
+/// Maximum message size, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
-/// Most commands in one message.
+/// Maximum number of commands per message.
 pub const COMMANDS_MAX: usize = 10_000;
 
-/// Replaces bytes that are not UTF-8. MQTT allows it in no name, so the field gets its own error.
+/// Replaces invalid UTF-8. MQTT strings forbid it, so only the affected field fails.
 const NOT_UTF8: char = '\u{ffff}';
 
 /// Mosquitto 2.0 reads salts of this length only.
@@ -45,7 +45,7 @@ impl Batch {
         Self { commands, end }
     }
 
-    /// Hashes the passwords once, however often the batch runs. A command fails if it gets no salt.
+    /// Hashes the passwords once, even if the batch is retried. A command without a salt fails.
     pub fn hash_passwords(&mut self, mut salt: impl FnMut() -> Option<Salt>) {
         for command in &mut self.commands {
             let password = command.text("password");
@@ -53,19 +53,19 @@ impl Batch {
         }
     }
 
-    /// Whether a command gives this user a password.
+    /// Whether any command sets this user's password.
     pub fn sets_password_of(&self, username: &str) -> bool {
         self.commands.iter().any(|command| {
             command.text("username") == Some(username) && command.text("password").is_some()
         })
     }
 
-    /// Answers every command with the same failure.
+    /// Fails every command with the same error.
     pub fn fail(&self, failure: &Failure) -> Responses {
         self.answer(|_| Err(failure.clone()))
     }
 
-    /// Answers each command. Data comes with the canonical spelling of its command.
+    /// Builds each command's response. Responses with data use the canonical command name.
     pub(crate) fn answer(
         &self,
         mut run: impl FnMut(&Command) -> Result<Option<(&'static str, Data)>, Failure>,
@@ -101,9 +101,8 @@ fn elements(payload: &[u8]) -> Result<Vec<Value>, Failure> {
     }
 }
 
-/// One command.
 pub(crate) struct Command {
-    /// In the sender's spelling.
+    /// As spelled by the sender.
     name: String,
     pub(crate) fields: Map<String, Value>,
     hash: Option<PasswordHash>,
@@ -122,7 +121,7 @@ impl Command {
         Ok(Self { name, fields, hash: None })
     }
 
-    /// The table's row for this command.
+    /// Looks up this command in a dispatch table.
     pub(crate) fn find<T: Copy>(&self, table: &[(&'static str, T)]) -> Option<(&'static str, T)> {
         table.iter().find(|(name, _)| name.eq_ignore_ascii_case(&self.name)).copied()
     }
@@ -132,7 +131,7 @@ impl Command {
         text(&self.fields, key)
     }
 
-    /// A string field that may be absent. `label` names it in the error.
+    /// An optional string field. `label` identifies it in errors.
     pub(crate) fn optional(&self, key: &str, label: &'static str) -> Result<&str, Failure> {
         field(&self.fields, key).map_or(Some(""), Value::as_str).ok_or(Failure::Invalid(label))
     }

@@ -1,4 +1,4 @@
-//! The errors in answers. Tools compare Mosquitto's texts, so those never change.
+//! Errors of `$CONTROL` commands. Tools match Mosquitto's error strings, so those must not change.
 
 use crate::batch::{COMMANDS_MAX, MESSAGE_BYTES_MAX};
 use crate::response::DATA_BYTES_MAX;
@@ -9,7 +9,7 @@ pub enum Failure {
     /// A field is absent or has the wrong type.
     #[error("Invalid/missing {0}")]
     Invalid(&'static str),
-    /// A field is no valid MQTT string.
+    /// A field is not a valid MQTT string.
     #[error("{0} not valid UTF-8")]
     NotUtf8(&'static str),
     /// The client, group or role does not exist.
@@ -18,39 +18,41 @@ pub enum Failure {
     /// The endpoint has no such command.
     #[error("Unknown command")]
     UnknownCommand,
-    /// Mosquitto gives this answer to some mistakes too.
+    /// An internal error. Mosquitto also returns it for some invalid requests.
     #[error("Internal error")]
     Internal,
-    /// Another of Mosquitto's texts.
+    /// Any other Mosquitto error string.
     #[error("{0}")]
     Text(&'static str),
     /// A new name has a prefix that belongs to the operator or the broker.
     #[error("Names that begin with {0:?} are reserved: choose another name")]
     Reserved(String),
-    /// A new ACL has a placeholder that would be compared as text.
+    /// A new ACL has a placeholder that would be matched literally.
     #[error("Invalid ACL topic: {0}")]
     Placeholder(broker_policy::placeholder::Mistake),
     /// The sender would lose its access to this API.
-    #[error(
-        "This would end your own access to dynamic security: let another administrator send it"
-    )]
+    #[error("This would remove your own access to dynamic security: ask another administrator")]
     LockOut,
-    /// The sender lost its right while the message waited.
+    /// The sender lost its permission while the message was queued.
     #[error("Not authorized")]
     NotAuthorized,
     /// The message exceeds a limit.
-    #[error("A message may have {MESSAGE_BYTES_MAX} bytes and {COMMANDS_MAX} commands: split it")]
+    #[error(
+        "A message is limited to {MESSAGE_BYTES_MAX} bytes and {COMMANDS_MAX} commands: split it"
+    )]
     MessageTooLong,
-    /// The answer exceeds its limit.
-    #[error("The answer is longer than {DATA_BYTES_MAX} bytes: ask for less with count and offset")]
+    /// The response exceeds the size limit.
+    #[error("The response exceeds {DATA_BYTES_MAX} bytes: paginate with count and offset")]
     AnswerTooLong,
-    /// The reads of a message would keep too many versions of records.
-    #[error("The message changes too much between its reads: send this read in another message")]
+    /// The message's reads would retain too many record versions.
+    #[error("Too many changes between reads in one message: send this read in another message")]
     TooManyVersions,
-    /// The queue of messages is full.
-    #[error("Too many commands wait, so a message was dropped: wait for answers and send it again")]
+    /// The command queue is full.
+    #[error(
+        "Too many commands are queued, so a message was dropped: await responses, then resend it"
+    )]
     Busy,
-    /// The records, the cluster or the file did not take the change.
+    /// The catalogue, the cluster or the file could not store the change.
     #[error("{0}")]
     Store(String),
 }

@@ -1,8 +1,8 @@
-//! The commands below `$CONTROL`, and their answers. Pure.
+//! The Mosquitto-compatible `$CONTROL` command API. Pure.
 //!
-//! A message is a [`Batch`]. [`Batch::run`] gives the new records, the [`Responses`] and the users
-//! to disconnect. The caller commits the records, waits until they are enforced, and publishes the
-//! answer. Commands, fields and errors are those of Mosquitto 2.1.
+//! A message parses into a [`Batch`]. [`Batch::run`] returns the updated records, the [`Responses`]
+//! and the users to disconnect. The caller commits the records, waits until they are enforced, and
+//! publishes the response. Commands, fields and errors match Mosquitto 2.1.
 
 mod about;
 mod batch;
@@ -27,12 +27,12 @@ pub use state::State;
 pub const DYNAMIC_SECURITY_TOPIC: &str = "$CONTROL/dynamic-security/v1";
 /// The endpoint that describes the broker.
 pub const BROKER_TOPIC: &str = "$CONTROL/broker/v1";
-/// The answer of every other endpoint.
+/// The response for unknown endpoints.
 pub const NO_ENDPOINT: &[u8] = br#"{"error": "endpoint not available"}"#;
 /// In a cluster, names with this prefix belong to the operator.
 pub const OPERATOR_PREFIX: &str = "k8s:";
 
-/// The topic of an endpoint's answers.
+/// Returns an endpoint's response topic.
 pub fn response_topic(endpoint: &str) -> String {
     format!("{endpoint}/response")
 }

@@ -1,4 +1,4 @@
-//! Writes the answer to a message, within a limit.
+//! Renders the size-limited JSON response to a `$CONTROL` message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -10,10 +10,10 @@ use serde_json::Value;
 use crate::dynsec::{Query, View};
 use crate::failure::Failure;
 
-/// Most bytes of data in one answer. With the echoes of a whole message and its errors, the answer
-/// still fits into the frame that carries it to other brokers.
+/// Maximum data bytes per response. Together with echoed fields and errors, the response still fits
+/// into one peer frame.
 pub(crate) const DATA_BYTES_MAX: usize = 4 << 20;
-/// Most bytes of errors in one answer that are written in full. Later ones are cut.
+/// Maximum bytes of full error text per response. Later errors are truncated.
 const ERROR_BYTES_MAX: usize = 1 << 20;
 const CUT_ERROR_BYTES: usize = 60;
 /// No more clients than this fit into [`DATA_BYTES_MAX`].
@@ -25,7 +25,7 @@ pub type Connections = BTreeMap<String, Vec<Option<IpAddr>>>;
 #[derive(Debug, Clone)]
 pub(crate) enum Data {
     Ready(Value),
-    /// A question to the records as they were at that command. It is evaluated for the answer.
+    /// A query and the policy snapshot at that command, evaluated when the response is rendered.
     Deferred(Box<Policy>, Query),
 }
 
@@ -43,7 +43,7 @@ impl Response {
     }
 }
 
-/// The answers to the commands of one message, in their order.
+/// The responses to one message's commands, in order.
 #[derive(Debug)]
 pub struct Responses {
     each: Vec<Response>,
@@ -70,7 +70,7 @@ impl Responses {
         users.take(DESCRIBED_MAX).collect()
     }
 
-    /// The payload of the answer.
+    /// Renders the response payload.
     pub fn render(&self, connections: &Connections) -> Vec<u8> {
         let (mut data_room, mut error_room) = (Room(DATA_BYTES_MAX), ERROR_BYTES_MAX);
         let mut responses = Vec::new();
@@ -90,11 +90,11 @@ impl Responses {
             responses.push(Entry { command, error, correlation_data, data });
         }
         serde_json::to_vec(&Answer { responses, unconfirmed_brokers: &self.unconfirmed_brokers })
-            .expect("invariant: an answer has string keys and no fallible part")
+            .expect("invariant: a response always serialises")
     }
 }
 
-/// The answer to a message that is refused unread.
+/// The response to a message that is rejected without being parsed.
 pub fn refusal(failure: Failure) -> Vec<u8> {
     Responses::new(vec![Response::malformed(None, failure)]).render(&Connections::new())
 }
@@ -119,7 +119,7 @@ struct Entry<'a> {
     data: Option<View<'a>>,
 }
 
-/// Counts down the bytes that are written to it.
+/// A writer that deducts the bytes written from a budget.
 struct Room(usize);
 
 impl Room {

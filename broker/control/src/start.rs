@@ -1,4 +1,4 @@
-//! The first records: a new document for a stand-alone broker, and a cluster's import of one.
+//! Initial dynamic security records: stand-alone defaults, and a cluster's one-time import.
 
 use broker_policy::AclType::{
     PublishClientReceive, PublishClientSend, SubscribePattern, UnsubscribePattern,
@@ -29,8 +29,8 @@ const ROLES: [(&str, &str, &[AclType]); 7] = [
 pub const FIRST_USERS: [(&str, &[&str]); 2] =
     [("admin", &["super-admin", "sys-observe", "topic-observe"]), ("democlient", &["client"])];
 
-/// The records that Mosquitto 2.1 creates where its file is missing. They include one of
-/// [`FIRST_USERS`] for each password.
+/// The default records that Mosquitto 2.1 creates if its file is missing, including one of
+/// [`FIRST_USERS`] per password.
 pub fn first_records(passwords: Vec<PasswordHash>) -> Policy {
     let roles = ROLES.map(|(name, topic, types)| {
         let allow = |&acl_type| Acl { acl_type, topic: topic.into(), priority: 0, allow: true };
@@ -48,9 +48,9 @@ pub fn first_records(passwords: Vec<PasswordHash>) -> Policy {
         .expect("invariant: the first records are valid")
 }
 
-/// The edit that imports a document into a cluster, and the records that differ and are left out.
-/// Existing records and the settings stay. Both results are empty after the first import, so a
-/// deleted client does not come back.
+/// Returns the edit that imports a document into a cluster, and the skipped conflicting records.
+/// Existing records and settings are kept. Both results are empty after the first import, so a
+/// deleted client is not recreated.
 pub fn first_import(policy: &Policy, document: &[Record]) -> (Edit, Vec<RecordKey>) {
     let (state, mut edit, mut left_out) = (State::of(policy), Edit::new(Owner::Dynsec), Vec::new());
     if state.is_imported {

@@ -1,4 +1,4 @@
-//! The record in which dynamic security keeps its own state.
+//! The record that stores dynamic security's change index and import flag.
 
 use broker_policy::{Policy, Record};
 use broker_records::Kind;
@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 const NAME: &str = "v1";
 
-/// The state of dynamic security beside clients, groups and roles.
+/// Dynamic security metadata.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct State {
-    /// The number of successful commands that were no questions.
+    /// The number of successful commands, excluding reads.
     pub change_index: u64,
     /// Whether the cluster has imported its initial document.
     pub is_imported: bool,
@@ -29,7 +29,7 @@ impl Kind for State {
 }
 
 impl State {
-    /// The state that these records hold.
+    /// Reads the state from the policy.
     pub fn of(policy: &Policy) -> Self {
         policy.get(NAME).unwrap_or_default()
     }

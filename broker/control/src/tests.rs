@@ -213,7 +213,7 @@ fn reads_between_changes_keep_a_bounded_number_of_versions_and_all_changes_count
     let changes: Vec<_> = (0..150).map(change).collect();
     let lines: Vec<_> = changes.iter().flat_map(|line| [line.as_str(), "getDetails"]).collect();
     let (answer, _) = cluster.send(message(&lines));
-    assert_eq!(answer.matches("between its reads").count(), 150 - 140);
+    assert_eq!(answer.matches("between reads").count(), 150 - 140);
     assert_eq!(cluster.0.role("r").unwrap().text_description, "149");
 }
 

@@ -1,6 +1,6 @@
-//! What the hot path is made of, without sockets: decode, encode, match, rights. `make bench-micro`.
+//! Hot-path microbenchmarks: decoding, encoding, matching and ACL checks. `make bench-micro`.
 
-#![expect(clippy::unwrap_used, reason = "a benchmark that can't be set up ends")]
+#![expect(clippy::unwrap_used, reason = "a benchmark may panic if its setup fails")]
 
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::codec::{
@@ -15,7 +15,7 @@ use divan::counter::ItemsCount;
 use divan::{Bencher, black_box};
 
 const TOPIC: &str = "fleet/pump-17/telemetry/pressure";
-/// Packets in one buffer, as a read of a busy socket gives them.
+/// Packets per buffer, as in one read from a busy socket.
 const BATCH: usize = 100;
 
 fn main() {
@@ -110,7 +110,7 @@ fn match_topic_among_filters(bencher: Bencher<'_, '_>, filters: usize) {
     });
 }
 
-/// A pump with a role of its kind, among `rules` rules for other topics.
+/// The authoriser of a pump device, in a policy with `rules` ACL rules for other topics.
 fn pump(rules: usize) -> Authorizer {
     let acl = |topic: String| Acl {
         acl_type: AclType::PublishClientSend,

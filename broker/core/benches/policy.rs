@@ -1,8 +1,12 @@
-//! How long an edit of one rule holds up an engine with many sessions, without sockets:
-//! `cargo bench --workspace --bench policy`, and how many sessions behind `--` (20,000).
+//! Measures how long one ACL edit blocks an engine with many sessions. Run `cargo bench --workspace
+//! --bench policy`, with the session count after `--` (default 20,000).
 
-#![expect(clippy::unwrap_used, reason = "a benchmark that can't be set up ends")]
-#![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "it measures, and says what")]
+#![expect(clippy::unwrap_used, reason = "a benchmark may panic if its setup fails")]
+#![expect(
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    reason = "a benchmark prints its timings"
+)]
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -20,7 +24,7 @@ use broker_core::types::{Claim, Millis, PacketId, ProtocolVersion};
 use broker_policy::{Acl, AclType, Client, Policy, Record, Role, RoleAssignment};
 
 const NOW: Millis = Millis(1_000);
-/// Edits that are timed; the longest of each part counts.
+/// Number of timed edits. The maximum of each phase is reported.
 const EDITS: u32 = 20;
 
 struct NothingRetained;
@@ -80,12 +84,12 @@ fn main() {
         all = all.max(began.elapsed());
     }
     println!(
-        "{count} sessions, an edit of one rule: {rights:.1?} until the new rights hold, then portions \
-         of {portion:.1?} at most; {all:.1?} in all"
+        "{count} sessions, one ACL edit: enforced after {rights:.1?}, longest batch {portion:.1?}, \
+         total {all:.1?}"
     );
 }
 
-/// What every device may do, with a rule that each edit changes.
+/// The role of all devices, with one rule that each edit changes.
 fn role(edit: u32) -> Record {
     let acl =
         |acl_type, topic: &str| Acl { acl_type, topic: topic.into(), priority: 0, allow: true };
@@ -107,7 +111,7 @@ fn policy(count: usize) -> Arc<Policy> {
     Arc::new(Policy::from_records(clients.chain([role(u32::MAX)])).unwrap())
 }
 
-/// Brings a client in that subscribes to its own topics and to everybody's.
+/// Connects a client that subscribes to its own topics and to the common ones.
 fn connect(engine: &mut Engine, number: usize) {
     let origin = ConnectionOrigin::default();
     let connection = engine.connection_opened(NOW, origin);

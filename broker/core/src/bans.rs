@@ -1,4 +1,4 @@
-//! Bans: a kind of record, and the form in which an engine looks them up. Pure.
+//! Client bans: the record kind, and the engine's lookup table. Pure.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _};
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::Millis;
 
-/// Longest banned name. With its kind it fits the name of a record.
+/// Maximum length of a banned value, so that `KIND:VALUE` fits in a record name.
 const VALUE_BYTES_MAX: usize = 1_000;
 const REASON_BYTES_MAX: usize = 256;
 
@@ -21,23 +21,23 @@ const REASON_BYTES_MAX: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ban {
     name: String,
-    /// What the value is.
+    /// The kind of value.
     pub kind: BanKind,
-    /// The name, address or network, in its one spelling.
+    /// The name, address or network, in canonical form.
     pub value: String,
-    /// When it lapses, Unix seconds.
+    /// Expiry time, in Unix seconds.
     pub expires_at: u32,
     /// A note for other operators.
     pub reason: String,
-    /// When it was made, Unix seconds.
+    /// Creation time, in Unix seconds.
     pub created_at: i64,
 }
 
 impl Ban {
-    /// A ban that is made at `now` and lapses at `until`, both in Unix seconds.
+    /// Creates a ban from `now` to `until`, both in Unix seconds.
     ///
     /// # Errors
-    /// A sentence that says what to change.
+    /// An argument is invalid. The message explains what to change.
     pub fn new(
         kind: BanKind,
         value: &str,
@@ -47,9 +47,9 @@ impl Ban {
     ) -> Result<Self, String> {
         let expires_at = u32::try_from(until).ok().filter(|_| until > now);
         let expires_at =
-            expires_at.ok_or("until: give a time in Unix seconds, after now and before 2106")?;
+            expires_at.ok_or("until: must be in Unix seconds, in the future and before 2106")?;
         if reason.len() > REASON_BYTES_MAX {
-            return Err(format!("reason: give at most {REASON_BYTES_MAX} bytes"));
+            return Err(format!("reason: must be at most {REASON_BYTES_MAX} bytes"));
         }
         let (name, value) = (Self::name_of(kind, value)?, spelled(kind, value)?);
         Ok(Self { name, kind, value, expires_at, reason, created_at: now })
@@ -58,7 +58,7 @@ impl Ban {
     /// The name of the record that bans this value.
     ///
     /// # Errors
-    /// The value can't be banned. The sentence says what to change.
+    /// The value is invalid. The message explains what to change.
     pub fn name_of(kind: BanKind, value: &str) -> Result<String, String> {
         let prefix = match kind {
             BanKind::ClientId => "client_id",
@@ -68,7 +68,7 @@ impl Ban {
         Ok(format!("{prefix}:{}", spelled(kind, value)?))
     }
 
-    /// Whether it is over at this Unix second.
+    /// Whether the ban has expired at `now`, in Unix seconds.
     #[must_use]
     pub fn has_lapsed(&self, now: i64) -> bool {
         i64::from(self.expires_at) <= now
@@ -84,7 +84,7 @@ impl Kind for Ban {
 
     fn validate(&self) -> Result<(), String> {
         let is_named = Self::name_of(self.kind, &self.value)? == self.name;
-        if is_named { Ok(()) } else { Err("name a ban KIND:VALUE".to_owned()) }
+        if is_named { Ok(()) } else { Err("ban name must be KIND:VALUE".to_owned()) }
     }
 }
 
@@ -98,16 +98,16 @@ fn spelled(kind: BanKind, value: &str) -> Result<String, String> {
         return Ok(value.to_owned());
     }
     Err(format!(
-        "value: give 1 to {VALUE_BYTES_MAX} bytes without control characters, or ban the address"
+        "value: must be 1 to {VALUE_BYTES_MAX} bytes without control characters; or ban the address"
     ))
 }
 
 fn network(text: &str) -> Result<IpNet, String> {
     let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
     let network = network.map_err(|_| {
-        "value: give an address without a port, or a network such as 192.0.2.0/24".to_owned()
+        "value: must be an address without a port, or a network such as 192.0.2.0/24".to_owned()
     })?;
-    // Clients with IPv4 count as such on a listener for both families too.
+    // IPv4 clients are matched as IPv4 on dual-stack listeners too.
     let network = match (network.trunc().addr().to_canonical(), network) {
         (address @ IpAddr::V4(_), IpNet::V6(mapped)) => {
             IpNet::new(address, mapped.prefix_len().saturating_sub(96)).unwrap_or(network)
@@ -115,12 +115,12 @@ fn network(text: &str) -> Result<IpNet, String> {
         _ => network.trunc(),
     };
     match network.prefix_len() {
-        0 => Err("value: this network holds every client: give a smaller one".to_owned()),
+        0 => Err("value: this network matches every client: use a smaller one".to_owned()),
         _ => Ok(network),
     }
 }
 
-/// The bans of a policy, each with its end in Unix seconds.
+/// A policy's bans, each with its expiry time in Unix seconds.
 #[derive(Debug, Default)]
 pub(crate) struct Bans {
     /// A digest of the records.
@@ -129,7 +129,7 @@ pub(crate) struct Bans {
     usernames: HashMap<String, u32>,
     networks: HashMap<IpNet, u32>,
     prefix_lengths: BTreeSet<u8>,
-    /// The end of the last one.
+    /// When the last ban expires.
     over_at: Millis,
 }
 
@@ -160,7 +160,7 @@ impl Bans {
         now < self.over_at
     }
 
-    /// The kind and the end of the longest ban that holds for a client.
+    /// The kind and expiry time of the longest-lasting ban that matches a client.
     pub(crate) fn find(
         &self,
         now: Millis,

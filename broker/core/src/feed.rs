@@ -1,6 +1,6 @@
-//! Feeds: the durable queues of rules and bridges, as their members see them. Pure data.
+//! The consumer API of feeds, the durable queues of rules and bridges. Pure data.
 //!
-//! The replicated state keeps the queues (`feeds`). See ADR 14.
+//! The queues are in the replicated state (`feeds`). See ADR 14.
 
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -12,21 +12,21 @@ use serde::{Deserialize, Serialize};
 use crate::router::Message;
 use crate::types::{Millis, NodeId};
 
-/// Topics of events. Only the broker's own messages reach a feed from there.
+/// The prefix of event topics. Feeds accept only broker-generated messages under it.
 pub const EVENTS_PREFIX: &str = "$events/";
 
-/// What a feed collects, and how much of it. The log and snapshots hold this form.
+/// A feed's filters and limits. Persisted in the Raft log and snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedSpec {
     /// Unique in the cluster, such as `rule/hot`.
     pub name: String,
     /// Valid Topic Filters, none of them shared. A message that matches several is queued once.
     pub filters: Vec<String>,
-    /// Most messages in the queue.
+    /// Maximum queued messages.
     pub messages_max: u64,
-    /// Most bytes in the queue, stamps included. An empty queue takes a message of any size.
+    /// Maximum queued bytes, including stamps. An empty queue accepts a message of any size.
     pub bytes_max: u64,
-    /// What happens at either limit.
+    /// The overflow policy for both limits.
     pub when_full: WhenFull,
     /// Whether the first member gets all messages. Otherwise each gets those of its own broker.
     pub is_ordered: bool,
@@ -36,22 +36,22 @@ pub struct FeedSpec {
     pub wants_retained: bool,
 }
 
-/// How far a feed has been filled from a stream. The log and snapshots hold this form.
+/// A feed's read position in a stream. Persisted in the Raft log and snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedPlace {
     /// The stream's name.
     pub stream: String,
-    /// The start, as the rule gives it.
+    /// The start position as specified in the rule.
     pub start: String,
-    /// The serial of records with that start. A broker with older ones must not start anew.
+    /// The records' serial for that start. A broker with older records must not restart the feed.
     pub serial: u64,
-    /// What the start meant when the feed began: messages with a lower identifier are left out.
+    /// The resolved start position: messages with a lower ID are skipped.
     pub least_id: u64,
     /// The stream's incarnation and the next offset; `None` before the first read.
     pub next: Option<(u64, u64)>,
 }
 
-/// Where a message comes from. Clients never see it. The log and snapshots hold this form.
+/// A message's origin metadata, hidden from clients. Persisted in the Raft log and snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// Unique in the cluster, below 2^53, and the same in every feed and at every delivery.
@@ -59,7 +59,7 @@ pub struct Stamp {
     pub id: u64,
     /// The publisher's Client Identifier.
     pub client_id: String,
-    /// The publisher's user name, without realm or source.
+    /// The publisher's username, without realm or provider.
     pub username: Option<String>,
     /// The publisher's address. Wills, delayed messages and Unix sockets have none.
     pub address: Option<SocketAddr>,
@@ -78,7 +78,7 @@ pub struct Stamp {
 }
 
 impl Stamp {
-    /// The stamp of a client's message. `username` is the name as a session holds it.
+    /// The stamp of a client's message. `username` is in the session's stored form.
     #[must_use]
     pub fn of(received_at: Millis, client_id: &str, username: Option<&str>) -> Self {
         let username = broker_policy::realm::split(username).name.map(str::to_owned);
@@ -89,36 +89,37 @@ impl Stamp {
 /// A message in a feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Queued {
-    /// Its place in the queue. Numbers rise, with gaps.
+    /// Its sequence number in the queue: increasing, with gaps.
     pub number: u64,
-    /// Where it comes from.
+    /// Origin metadata.
     pub stamp: Stamp,
     /// The message, with QoS and RETAIN as published. It may have expired.
     pub message: Message,
 }
 
-/// A message from a member. No rights, quotas or rewrites apply to it. Schemas do, unless it names a feed.
+/// A message published by a rule or bridge. ACLs, quotas and rewrites do not apply. Schemas apply
+/// unless it targets a specific feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Publication {
     /// The only feed that gets it, whatever its filters. `None`: all matching subscribers and feeds.
     pub feed: Option<String>,
-    /// The stamp that feeds get.
+    /// Origin metadata for feeds.
     pub stamp: Stamp,
     /// The message.
     pub message: Message,
 }
 
-/// What became of a [`Publication`].
+/// The outcome of a [`Publication`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Accepted {
     /// It is committed.
     Yes,
     /// It has failed a schema for this reason, and is committed as diverted or flagged.
     Marked(Sensitive),
-    /// A schema, an extension or a full stream has refused it for this reason, and nobody gets it.
+    /// A schema, an extension or a full stream rejected it for this reason. It is not delivered.
     Refused(Sensitive),
-    /// The named feed is full and has counted it as dropped. Or it found no room among the retained
-    /// messages, or in any of the durable sessions that want it; other receivers have it.
+    /// The target feed is full and counted a drop. Alternatively, the retained store or all
+    /// matching durable sessions are full; other subscribers still received it.
     Full,
     /// The named feed does not exist.
     NoFeed,
@@ -126,7 +127,7 @@ pub enum Accepted {
     Invalid,
 }
 
-/// How far a feed is behind, in the whole cluster.
+/// A feed's cluster-wide backlog.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FeedLag {
     /// Messages that are not acknowledged.
@@ -151,24 +152,24 @@ pub enum FeedError {
     /// Nothing was proposed.
     #[error("the broker's disk is nearly full: free some space or enlarge the volume")]
     DiskFull,
-    /// The feed is removed, or the cluster has given up on this member. It has to join again.
+    /// The feed was removed, or this member was evicted and must rejoin.
     #[error("the queue was removed, or has moved to another broker")]
     Lost,
     /// A file of this broker is damaged.
-    #[error("a queued message can't be read from this broker's disk")]
+    #[error("cannot read a queued message from this broker's disk")]
     Unreadable,
     /// Nothing was proposed.
     #[error("this broker is still compiling schemas or extensions")]
     Compiling,
     /// The declaration does not fit into an entry of the log.
-    #[error("the topic filters of all rules and bridges are too long together: remove some")]
+    #[error("the combined topic filters of all rules and bridges are too long: remove some")]
     TooLarge,
 }
 
-/// One answer for each [`Publication`], in order. After an error any of them may be committed.
+/// One outcome per [`Publication`], in order. After an error, any of them may be committed.
 pub type Publishing = Pin<Box<dyn Future<Output = Result<Vec<Accepted>, FeedError>> + Send>>;
 
-/// One broker's share in a feed. All futures are cancel-safe.
+/// One broker's membership of a feed. All futures are cancel-safe.
 pub trait FeedMember {
     /// Waits until this is the feed's first member. It stays the first until it is lost or leaves.
     fn turn(&self) -> impl Future<Output = Result<(), FeedError>>;
@@ -179,8 +180,8 @@ pub trait FeedMember {
     /// Waits until the membership has ended, or this broker is cut off from its cluster.
     fn lost(&self) -> impl Future<Output = ()>;
 
-    /// Waits for messages that this member has not read yet, and gives at least one, oldest first.
-    /// It stops at `count_max` messages, or at the message that reaches `bytes_max`.
+    /// Waits for unread messages and returns at least one, oldest first. Stops at `count_max`
+    /// messages, or at the message that reaches `bytes_max`.
     fn read(
         &self,
         count_max: usize,
@@ -190,7 +191,7 @@ pub trait FeedMember {
     /// Removes messages by [`Queued::number`], in any order. The commit follows in the background.
     fn acknowledge(&self, numbers: &[u64]);
 
-    /// Proposes messages at once, in the order of the calls. Several calls may be under way.
+    /// Proposes messages immediately, in call order. Several calls may be in flight.
     fn publish(&self, publications: &[Publication]) -> Publishing;
 }
 

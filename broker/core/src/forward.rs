@@ -1,13 +1,13 @@
-//! Batches of messages from one engine to another worker or node. Pure.
+//! The wire format of message batches forwarded to another worker or node. Pure.
 //!
-//! A batch is a version byte and then messages one after the other. A message is a byte of flags,
-//! the group if it is for one member of one (position in four bytes, length of the Topic Filter in
-//! two, the Topic Filter), its number in eight bytes if it has one, the expiry in eight bytes if there
-//! is one, and the MQTT 5.0 PUBLISH of QoS 0 that would carry it, which knows its own length. The same
-//! frame goes to every destination, but brokers before feature level 3 know no numbers.
+//! A batch is a version byte followed by messages. A message has a flags byte, an optional shared
+//! subscription group (4-byte position, 2-byte filter length, Topic Filter), an optional 8-byte
+//! number, an optional 8-byte expiry, and a self-delimiting MQTT 5.0 QoS 0 PUBLISH. Every
+//! destination gets the same frame, except that brokers below feature level 3 do not support
+//! numbers.
 //!
-//! Messages for groups travel in batches of their own: a node hands each of them to one worker,
-//! all others to every worker.
+//! Shared subscription messages use separate batches: a node passes each to one worker, and all
+//! other messages to every worker.
 
 use thiserror::Error;
 
@@ -26,20 +26,20 @@ const SHARED_BIT: u8 = 0b0001_0000;
 const HOPS_BITS: u8 = 0b0110_0000;
 const NUMBER_BIT: u8 = 0b1000_0000;
 
-/// Brokers that know this feature level read messages with a number.
+/// The feature level that introduced message numbers.
 pub const NUMBERS_LEVEL: u16 = 3;
 
-/// Times that a message for a group may be passed on: by the one that it was sent to when the
-/// member has left meanwhile, and by the next one when that has none either.
+/// Maximum times that a shared subscription message is forwarded again because its receiver no
+/// longer has a group member.
 pub const HOPS_MAX: u8 = 2;
 
 /// Length of a message's number.
 const NUMBER_BYTES: usize = size_of::<u64>();
 
-/// Where the position stands in the record of a message for a group: behind the flags.
+/// The byte range of the position in a shared subscription record, after the flags.
 const POSITION: std::ops::Range<usize> = 1..5;
 
-/// A message out of a batch.
+/// A message decoded from a batch.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Forwarded<'a> {
     /// The message with the QoS and RETAIN it was published with; without Packet Identifier and
@@ -47,27 +47,27 @@ pub struct Forwarded<'a> {
     pub publish: Publish<'a>,
     /// When it expires; [`Millis::NEVER`] if it does not.
     pub expires_at: Millis,
-    /// Tells it from all others for as long as sessions move; 0 where it has none.
+    /// Deduplicates the message during session handover; 0 if unnumbered.
     pub number: u64,
-    /// The group that it is for one member of.
+    /// The target shared subscription group, if any.
     pub shared: Option<Shared<'a>>,
 }
 
-/// For whom a message is that goes to one member of a group.
+/// The target of a shared subscription message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shared<'a> {
     /// The group's whole Topic Filter, `$share/` and the share name included.
     pub filter: &'a str,
-    /// The member that is meant, by its place among those of the receiver.
+    /// The target member's index among the receiver's members.
     pub position: u32,
     /// Times that it has been passed on, up to [`HOPS_MAX`].
     pub hops: u8,
 }
 
-/// Whom a message is for.
+/// A message's recipients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Address<'a> {
-    /// All sessions of the receiver that want it.
+    /// All matching sessions on the receiver.
     Everybody {
         /// The message's number, or 0.
         number: u64,
@@ -76,16 +76,16 @@ pub enum Address<'a> {
     Group(Shared<'a>),
 }
 
-/// A batch that cannot be read on. Messages before the fault are good.
+/// A batch decoding error. The messages before it are valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ForwardError {
     /// Another version wrote it.
-    #[error("forward batch has version {version}, this node reads {FORWARD_VERSION}")]
+    #[error("forward batch has version {version}, this node supports {FORWARD_VERSION}")]
     Version {
         /// The first byte.
         version: u8,
     },
-    /// Not a message.
+    /// A record is malformed.
     #[error("forward batch is malformed {bytes_left} bytes before its end")]
     Malformed {
         /// Bytes from the faulty message on.
@@ -93,11 +93,11 @@ pub enum ForwardError {
     },
 }
 
-/// Appends the record of one message: what [`push_record`] puts into batches. One for a group has no
-/// number: a single member gets it.
+/// Encodes one message as a record for [`push_record`]. Shared subscription messages have a single
+/// recipient, and so no number.
 ///
 /// # Errors
-/// [`EncodeError`]; `out` is then as before.
+/// [`EncodeError`], leaving `out` unchanged.
 #[inline(always)]
 pub fn encode_record(
     publish: &Publish<'_>,
@@ -132,7 +132,7 @@ pub fn encode_record(
     encode_at_rest(publish, out).inspect_err(|_| out.truncate(start))
 }
 
-/// Appends a record to a batch, which it begins if it is empty.
+/// Appends a record to a batch, after the version byte if the batch is empty.
 pub fn push_record(record: &[u8], batch: &mut Vec<u8>) {
     if batch.is_empty() {
         batch.push(FORWARD_VERSION);
@@ -140,7 +140,7 @@ pub fn push_record(record: &[u8], batch: &mut Vec<u8>) {
     batch.extend_from_slice(record);
 }
 
-/// Whether the messages of a batch are for groups. It is one of the two for all of them.
+/// Whether a batch is for shared subscriptions. Batches never mix the two kinds.
 #[must_use]
 pub fn is_shared_batch(batch: &[u8]) -> bool {
     batch.first() == Some(&FORWARD_VERSION) && batch.get(1).is_some_and(|&f| f & SHARED_BIT != 0)
@@ -155,7 +155,7 @@ pub fn push_record_at(record: &[u8], position: u32, batch: &mut Vec<u8>) {
     }
 }
 
-/// The same batch without the messages' numbers, for a broker that does not know them.
+/// Strips the message numbers, for a broker that does not support them.
 #[must_use]
 pub fn without_numbers(batch: &[u8]) -> Vec<u8> {
     let mut plain = Vec::with_capacity(batch.len());
@@ -171,12 +171,12 @@ pub fn without_numbers(batch: &[u8]) -> Vec<u8> {
     plain
 }
 
-/// The messages of a batch, in order; after an error it ends.
+/// Iterates over a batch's messages, stopping after an error.
 pub fn read_batch(batch: &[u8]) -> impl Iterator<Item = Result<Forwarded<'_>, ForwardError>> {
     read_records(batch).map(|record| record.map(|(forwarded, _)| forwarded))
 }
 
-/// Shows `take` the messages of [`read_batch`] in place, which saves their copies. `false` after an error.
+/// Like [`read_batch`], but visits messages in place to avoid copies. Returns `false` on error.
 #[inline(always)]
 pub(crate) fn visit_batch(batch: &[u8], mut take: impl FnMut(&Forwarded<'_>)) -> bool {
     let Some((&FORWARD_VERSION, mut rest)) = batch.split_first() else { return batch.is_empty() };
@@ -188,7 +188,7 @@ pub(crate) fn visit_batch(batch: &[u8], mut take: impl FnMut(&Forwarded<'_>)) ->
     rest.is_empty()
 }
 
-/// The messages of a batch as [`read_batch`] gives them, each with its record.
+/// Like [`read_batch`], but also yields each encoded record.
 pub fn read_records(
     batch: &[u8],
 ) -> impl Iterator<Item = Result<(Forwarded<'_>, &[u8]), ForwardError>> {

@@ -1,7 +1,7 @@
-//! The gate that a message passes between the right to publish and its route. Pure.
+//! The interface for message validation, which runs between the ACL check and routing. Pure.
 //!
-//! An engine knows only this trait. `broker-gate` implements it with the schemas. The
-//! [hooks](crate::hooks) of extensions come after it.
+//! The engine depends only on the [`Gate`] trait, which `broker-gate` implements with schemas.
+//! Extension [hooks](crate::hooks) run afterwards.
 
 use std::any::Any;
 use std::fmt;
@@ -17,25 +17,25 @@ use crate::hooks::Ruling;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
-/// The topic of the event about a failure.
+/// The topic of validation failure events.
 pub const FAILURE_TOPIC: &str = "$events/schema_validation_failed";
 
-/// Begins the name of the feed that keeps a schema's flagged messages. The feed needs no filter. Its
-/// messages have their own topics, and the reason is their [`Stamp::note`].
+/// The name prefix of the feed for a schema's flagged messages. The feed needs no filter. Its
+/// messages keep their topics, with the reason in [`Stamp::note`].
 pub const REVIEW_FEED_PREFIX: &str = "flagged/";
 
-/// What a gate has to check on one topic. Only that gate can read it.
+/// The checks for one topic, opaque to all but the [`Gate`] that created them.
 pub type Checks = Box<dyn Any + Send>;
 
-/// What gates remember of one connection. It outlives a change of the gate.
+/// Per-connection validation state, which survives replacement of the [`Gate`].
 pub type Memory = Option<Box<dyn Any + Send>>;
 
-/// Judges the messages of one thread.
+/// Validates messages on one thread.
 pub trait Gate: fmt::Debug + Send {
-    /// The checks of a topic; `None` if its messages pass unseen.
+    /// The checks for a topic; `None` if it needs no validation.
     fn checks(&self, topic: &str) -> Option<Checks>;
 
-    /// Judges a message by the checks of its topic. Only a client's PUBLISH has a `memory`.
+    /// Validates a message against its topic's checks. Only a client's PUBLISH has a `memory`.
     fn judge(
         &mut self,
         checks: &Checks,
@@ -43,88 +43,88 @@ pub trait Gate: fmt::Debug + Send {
         memory: Option<&mut Memory>,
     ) -> Passage;
 
-    /// The failures of a connection that has ended. They are counted.
+    /// Counts and returns the validation failures caused by a connection closing.
     fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure>;
 
-    /// Judges a message without a connection. `None`: it passes as it is.
+    /// Validates a message without a connection. Returns `None` if it passes unchanged.
     fn decide(&mut self, arrival: &Arrival<'_>) -> Option<Box<Decision>> {
         let checks = self.checks(arrival.publish.topic)?;
         self.judge(&checks, arrival, None).decision
     }
 }
 
-/// A message at the gate.
+/// A message to validate.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrival<'a> {
     /// The message, under its real topic. Its Message Expiry Interval counts from `now`.
     pub publish: &'a Publish<'a>,
     /// The publisher's Client Identifier.
     pub client_id: &'a str,
-    /// The publisher's user name, without realm or source.
+    /// The publisher's username, without realm or provider.
     pub username: Option<&'a str>,
     /// The publisher's address.
     pub address: Option<SocketAddr>,
-    /// The present time.
+    /// The current time.
     pub now: Millis,
-    /// Why it is judged.
+    /// Why it is validated.
     pub purpose: Purpose,
 }
 
-/// Why a message is judged. That decides what the gate counts.
+/// Why a message is validated, which determines the counters to update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// It is published now. Everything counts.
+    /// It is published now. All counters are updated.
     Publish,
-    /// It is to be delayed, and is judged again when it is due. Only a refusal counts.
+    /// It is delayed, and is validated again when due. Only a rejection is counted.
     Delay,
-    /// It is only explained. Nothing counts.
+    /// A dry run. No counters are updated.
     Trial,
 }
 
-/// The answer of a gate.
+/// The result and cost of a validation.
 #[derive(Debug)]
 pub struct Passage {
-    /// The work that it took, in steps of the meter.
+    /// The cost, in metered steps.
     pub steps: u64,
-    /// `None`: the message passes as it is.
+    /// `None` if the message passes unchanged.
     pub decision: Option<Box<Decision>>,
 }
 
-/// What becomes of a message that does not simply pass.
+/// The validation result of a message that does not simply pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// What is published.
+    /// The action to take.
     pub verdict: Verdict,
-    /// The checks that it failed. The first one has decided.
+    /// The failed checks. The first determines the action.
     pub failures: Vec<Failure>,
     /// Further messages to publish, such as the retained copy of a Sparkplug birth.
     pub also: Vec<Message>,
-    /// What an extension says, if it has had the last word.
+    /// The extension's reason, if an extension made the final decision.
     pub remark: Option<Remark>,
 }
 
-/// Why an extension changes or ends something.
+/// An extension's reason for a change or rejection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remark {
-    /// It names the extension.
+    /// The reason, including the extension's name.
     pub text: Sensitive,
-    /// What the client is told. With `Success` it hears of no error.
+    /// The reason code for the client. `Success` hides the rejection.
     pub code: ReasonCode,
-    /// Whether the extension could not look at it now, so that another attempt may pass.
+    /// Whether the extension was temporarily unavailable, so that a retry may succeed.
     pub is_transient: bool,
 }
 
-/// What is published in the place of a message.
+/// The action to take on a validated message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// The message itself.
+    /// Publish it unchanged.
     #[default]
     Pass,
-    /// This one: it is transformed, flagged or diverted, and has the same QoS.
+    /// Publish this transformed, flagged or diverted message instead, with the same QoS.
     Changed(Message),
-    /// Nothing.
+    /// Reject it.
     Refuse,
-    /// Nothing, and the publisher's connection ends.
+    /// Reject it and disconnect the publisher.
     Disconnect,
 }
 
@@ -133,9 +133,9 @@ pub enum Verdict {
 pub struct Failure {
     /// The schema's name.
     pub schema: String,
-    /// The field and its fault. It quotes no value.
+    /// The field and its error. Never includes the value.
     pub reason: Sensitive,
-    /// What became of the message. A copy is kept for review if it is `Flagged`.
+    /// The message's outcome. With `Flagged`, a copy is stored for review.
     pub outcome: SchemaOutcome,
 }
 
@@ -155,7 +155,7 @@ impl Failure {
         })
     }
 
-    /// The event for rules, on [`FAILURE_TOPIC`]. A connection's end has no `publish`.
+    /// The event for rules, on [`FAILURE_TOPIC`]. `publish` is `None` for a disconnect.
     #[must_use]
     pub fn event(&self, stamp: &Stamp, publish: Option<&Publish<'_>>) -> Option<Message> {
         let payload = crate::engine::failure_event(self, stamp, publish);
@@ -173,7 +173,7 @@ impl Failure {
 }
 
 impl Decision {
-    /// Shows the message that the schemas leave to the extensions; `None` if they leave none.
+    /// Visits the message that results from schema validation; `None` if it was rejected.
     pub fn outcome<T>(
         decision: Option<&Self>,
         now: Millis,
@@ -187,7 +187,7 @@ impl Decision {
         }
     }
 
-    /// The decision of the schemas, with the ruling of the extensions.
+    /// Combines the schema decision with the hook result.
     #[must_use]
     #[inline]
     pub fn ruled(decision: Option<Box<Self>>, ruling: Ruling) -> Option<Box<Self>> {
@@ -205,20 +205,20 @@ impl Decision {
         Some(decision)
     }
 
-    /// The remark or the failure that has decided, as a Reason String; empty without one.
+    /// The deciding hook reason or failure, as a Reason String; empty if there is none.
     #[must_use]
     pub fn reason(&self) -> Sensitive {
         let remark = self.remark.as_ref().map(|remark| remark.text.clone());
         remark.or_else(|| self.failures.first().map(Failure::text)).unwrap_or_default()
     }
 
-    /// What the publisher of a message that nobody gets is told.
+    /// The reason code for the publisher of a rejected message.
     #[must_use]
     pub fn code(&self) -> ReasonCode {
         self.remark.as_ref().map_or(ReasonCode::PayloadFormatInvalid, |remark| remark.code)
     }
 
-    /// What becomes of a message on `topic`, in words.
+    /// Describes the outcome for a message on `topic`.
     #[must_use]
     pub fn words(&self, topic: &str) -> Sensitive {
         let (Verdict::Changed(made), None) = (&self.verdict, &self.remark) else {
@@ -229,12 +229,12 @@ impl Decision {
             (true, false) => format!("a schema moves it to {}", made.topic()).into(),
             (false, true) => self.reason().map(|why| format!("it is flagged by {why}")),
             (false, false) => {
-                self.reason().map(|why| format!("it goes to {} after {why}", made.topic()))
+                self.reason().map(|why| format!("it is diverted to {} by {why}", made.topic()))
             }
         }
     }
 
-    /// Whether nobody gets the message.
+    /// Whether the message is rejected.
     #[must_use]
     pub const fn is_refusal(&self) -> bool {
         matches!(self.verdict, Verdict::Refuse | Verdict::Disconnect)

@@ -1,7 +1,7 @@
-//! The hooks at which extensions have a word. Pure.
+//! The interface between the engine and extension hooks. Pure.
 //!
-//! An engine knows only this trait. A hook answers at once, or later by its [`Ticket`]. Until then its
-//! packet or message waits, with all of that connection behind it.
+//! A hook returns its result immediately, or later with a [`Ticket`]. Until then, the packet or
+//! message blocks all later ones on its connection.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -16,14 +16,14 @@ use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
 
 /// The extensions of one worker.
 pub trait Hooks: fmt::Debug + Send {
-    /// What they want to be asked. It never changes.
+    /// The hooks that the extensions implement. Never changes.
     fn interest(&self) -> Interest;
 
-    /// Whether they want the messages that are published to a topic.
+    /// Whether a publish hook applies to the topic.
     fn sees(&self, topic: &str) -> bool;
 
-    /// Asks them, and gives the steps that it took here. Without a ruling, one must follow by
-    /// [`Engine::ruled`](crate::engine::Engine::ruled), within a time limit.
+    /// Calls the hooks, and returns the steps spent on this thread. A deferred result must follow
+    /// through [`Engine::ruled`](crate::engine::Engine::ruled) within a time limit.
     fn ask(
         &mut self,
         question: &Question<'_>,
@@ -31,7 +31,7 @@ pub trait Hooks: fmt::Debug + Send {
     ) -> (Option<Ruling>, u64);
 }
 
-/// The hooks that any extension has.
+/// The hooks that at least one extension implements.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Interest {
     /// Clients may name any Authentication Method.
@@ -46,30 +46,30 @@ pub struct Interest {
     pub disconnect: bool,
     /// The filters of [`Subject::Deliver`].
     pub deliver: Vec<String>,
-    /// Whether they remember something of each connection.
+    /// Whether any extension stores per-connection state.
     pub memory: bool,
 }
 
 /// One call of the hooks.
 #[derive(Debug, Clone, Copy)]
 pub struct Question<'a> {
-    /// What it is about.
+    /// The triggering event.
     pub subject: Subject<'a>,
     /// The Client Identifier.
     pub client_id: &'a str,
-    /// The user's name, without realm or source.
+    /// The username, without realm or provider.
     pub username: Option<&'a str>,
     /// `None` for a will or a delayed message.
     pub connection: Option<Link<'a>>,
-    /// Names it in a later answer.
+    /// Correlates a deferred result.
     pub ticket: Ticket,
-    /// The present time.
+    /// The current time.
     pub now: Millis,
-    /// Whether the worker has done its share of work, so that no code may run on it now.
+    /// Whether the validation budget is spent, so that no extension may run on the worker now.
     pub is_pressed: bool,
 }
 
-/// What hooks are told of a connection.
+/// The connection details passed to hooks.
 #[derive(Debug, Clone, Copy)]
 pub struct Link<'a> {
     /// The client's address.
@@ -82,16 +82,16 @@ pub struct Link<'a> {
     pub certificate_name: Option<&'a str>,
 }
 
-/// What a question is about.
+/// The event that triggers a hook call.
 #[derive(Debug, Clone, Copy)]
 pub enum Subject<'a> {
-    /// A client has proved itself. It asks for this Clean Start and this Keep Alive.
+    /// A client has authenticated. Contains the requested Clean Start and Keep Alive.
     Connect(bool, u16),
     /// One filter of a SUBSCRIBE, as the client wrote it.
     Subscribe(&'a str, QoS),
     /// One filter of an UNSUBSCRIBE.
     Unsubscribe(&'a str),
-    /// A message that has passed its right and its schemas.
+    /// A message that has passed the ACL check and schema validation.
     Publish(&'a Publish<'a>),
     /// A message for the client, with the QoS and RETAIN that it gets.
     Deliver(&'a Publish<'a>),
@@ -99,7 +99,7 @@ pub enum Subject<'a> {
     Disconnect(&'a str),
 }
 
-/// What waits for a ruling.
+/// Identifies the operation that awaits a hook result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ticket {
     /// A CONNECT.
@@ -110,20 +110,20 @@ pub enum Ticket {
     Delivery(ConnectionId),
     /// A will or a delayed message, by its number.
     Due(u64),
-    /// Nothing. No ruling need follow.
+    /// No result is required.
     Nobody,
 }
 
-/// What the extensions have made of a subject.
+/// The result of a hook call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ruling {
-    /// It goes on as it is.
+    /// Continue unchanged.
     Pass,
-    /// This message takes its place. The text says who has changed it.
+    /// Replace the message. The text identifies the extension that changed it.
     Message(Box<(Message, String)>),
-    /// This filter takes its place, with at most this QoS.
+    /// Replace the filter, with this maximum QoS.
     Filter(Box<str>, QoS),
-    /// It ends here.
+    /// Reject the operation.
     Refused(Box<Remark>),
 }
 

@@ -1,84 +1,82 @@
-//! When memory counts as scarce. Pure: how much is in use comes in, what follows goes out.
+//! Derives the memory pressure level from usage samples. Pure: the caller measures.
 //!
-//! The system says how much memory the process has. An allocator gives little of what is freed back
-//! to the system, so that number alone would never fall again. What messages and buffers take is
-//! known: when they get fewer and the process stays as large, the difference is free within it.
+//! Allocators return little freed memory to the OS, so the resident size alone would never fall.
+//! The size of messages and buffers is known: if it falls while the resident size does not, the
+//! difference is free within the process.
 //!
-//! That account drifts: an allocator that gives memory back late and takes it again makes the process
-//! grow where nothing new is held. So when messages have taken next to nothing for a while, and the
-//! process hasn't grown, holding publishers back can't free anything more, and the rest is taken to
-//! be free; if it isn't, the process grows, and that counts off. The buffers of those who are held back
-//! are no reason to wait: only reading them again frees those.
+//! This estimate drifts, because an allocator that returns memory late and reacquires it grows the
+//! process without new data. If messages have used almost nothing for a while and the process has
+//! not grown, pausing publishers cannot free more, so the rest is assumed free. If that is wrong,
+//! the process grows and the estimate is reduced. Paused publishers' buffers are ignored here,
+//! since only resuming them frees those.
 
-/// How scarce memory is.
+/// The memory pressure level.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Pressure {
-    /// It is not.
+    /// No pressure.
     #[default]
     None,
-    /// The heaviest publishers wait.
+    /// The heaviest publishers are paused.
     Slow,
-    /// They wait, and nobody new comes in.
+    /// New connections are also rejected.
     Refuse,
 }
 
-/// Percent of the budget from which the heaviest publishers wait.
+/// Percentage of the budget at which the heaviest publishers are paused.
 const SLOW_PERCENT: u64 = 70;
-/// Percent of the budget from which nobody new comes in.
+/// Percentage of the budget at which new connections are rejected.
 const REFUSE_PERCENT: u64 = 85;
-/// Percent of the budget by which use must fall below a mark until it counts as left, so that it
-/// isn't passed again at once.
+/// Hysteresis: the percentage of the budget by which usage must fall below a threshold.
 const RETURN_PERCENT: u64 = 5;
-/// Percent of the budget from which it matters what is held.
+/// Percentage of the budget at which message and buffer usage is measured.
 const LOOK_PERCENT: u64 = 60;
 
-/// Percent of the budget that messages and buffers may take while there is next to nothing to wait for.
+/// Percentage of the budget below which message and buffer usage is negligible.
 const LITTLE_PERCENT: u64 = 5;
-/// Looks in a row with little held and no growth after which what is above the first mark is taken
-/// to be free.
+/// Consecutive samples with negligible usage and no growth after which memory above the first
+/// threshold is assumed free.
 const QUIET_LOOKS: u32 = 10;
-/// The same above the second mark, where it may be clients and not messages that take it: they come
-/// in by a few then, and no more if it was so.
+/// The same above the second threshold, where connections may be the cause. A few are then
+/// admitted, and admission stops again if so.
 const QUIET_LOOKS_REFUSING: u32 = 100;
 
-/// What was found at one moment, in bytes.
+/// A memory usage sample, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// What the process has of the system.
+    /// The resident set size.
     pub resident: u64,
-    /// What messages and buffers of the broker take of that, as far as it is known; a message may
-    /// count more than once.
+    /// The part known to be used by messages and buffers. A message may count more than once.
     pub held: u64,
-    /// The part of `held` in the buffers of publishers who are held back.
+    /// The part of `held` in paused publishers' buffers.
     pub pressed: u64,
 }
 
-/// What the process may use, and how scarce that was when it was looked at last.
+/// The process's memory budget and its latest pressure level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemoryBudget {
     bytes: u64,
     pressure: Pressure,
     last: Option<MemoryUse>,
-    /// Bytes that the process has of the system and that nothing takes.
+    /// Estimated bytes that are resident but unused.
     free: u64,
-    /// Looks in a row with little held and no growth.
+    /// Consecutive samples with negligible usage and no growth.
     quiet: u32,
 }
 
 impl MemoryBudget {
-    /// A budget of so many bytes, of which nothing is used.
+    /// Creates an unused budget of `bytes`.
     #[must_use]
     pub const fn new(bytes: u64) -> Self {
         Self { bytes, pressure: Pressure::None, last: None, free: 0, quiet: 0 }
     }
 
-    /// Whether so much is resident that it matters what is held.
+    /// Whether the resident size is high enough to require measuring `held`.
     #[must_use]
     pub const fn wants_held(&self, resident: u64) -> bool {
         resident >= self.mark(LOOK_PERCENT)
     }
 
-    /// How scarce memory is now.
+    /// Records a sample and returns the pressure level.
     pub fn observe(&mut self, now: MemoryUse) -> Pressure {
         self.account(now);
         let used = now.resident.saturating_sub(self.free);
@@ -95,8 +93,8 @@ impl MemoryBudget {
         self.pressure
     }
 
-    /// What was let go and not given back is free; what was taken without the process growing came
-    /// out of that. When the process grows, what is free does not fit: it counts off too.
+    /// Updates the free estimate. Freed but resident memory adds to it, and reuse subtracts. Growth
+    /// also subtracts, since it shows that the free memory was unusable.
     fn account(&mut self, now: MemoryUse) {
         if !self.wants_held(now.resident) {
             (self.last, self.free, self.quiet) = (None, 0, 0);
@@ -122,7 +120,7 @@ impl MemoryBudget {
         self.presume(now);
     }
 
-    /// Ends a wait for which there is no reason left.
+    /// Assumes that memory is free once backpressure cannot release any more.
     fn presume(&mut self, now: MemoryUse) {
         let used = now.resident.saturating_sub(self.free);
         let is_refusing = used >= self.mark(REFUSE_PERCENT);

@@ -1,4 +1,4 @@
-//! The common parts of the searches for one user's messages. Pure.
+//! Shared helpers for finding one user's personal data. Pure.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use broker_policy::realm::name_of;
 use crate::router::Message;
 use crate::topic::matches;
 
-/// Sessions and messages that one step looks at. A queue in memory is never split.
+/// Sessions and messages scanned per batch. An in-memory queue is never split.
 pub const STEP_WORK: usize = 1_024;
 
-/// The messages that one step found.
+/// The messages found by one batch.
 pub type Found = Vec<(MessagePlace, Arc<Message>)>;
 
-/// Whether a session's user name is this user's, from any identity source.
+/// Whether a session's username matches this user, from any identity provider.
 pub(crate) fn is_user(person: &PersonRequest, stored: Option<&str>) -> bool {
     name_of(stored) == Some(&person.username)
 }

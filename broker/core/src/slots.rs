@@ -1,6 +1,6 @@
-//! A table of large values by number, which grows by pages. Pure.
+//! A paged slab for large values. Pure.
 //!
-//! A slab doubles: it copies all its values in one step, and leaves the old half to the allocator.
+//! An ordinary slab doubles, which copies all values at once and leaves the old allocation unused.
 
 const PAGE_SLOTS: usize = 64;
 
@@ -73,7 +73,7 @@ impl<T> Slots<T> {
     }
 }
 
-/// Sums over all values of a table. Those of a very large table are renewed a part at a time.
+/// Sums over a table's values, refreshed incrementally for very large tables.
 #[derive(Debug, Default)]
 pub(crate) struct RollingSums<const N: usize> {
     parts: Vec<[u64; N]>,
@@ -82,7 +82,7 @@ pub(crate) struct RollingSums<const N: usize> {
 }
 
 impl<const N: usize> RollingSums<N> {
-    /// Reads the next part. The others count as they were at their turn.
+    /// Recomputes the next part, and uses cached sums for the others.
     pub(crate) fn renew<T>(&mut self, slots: &Slots<T>, of: impl Fn(&T) -> [u64; N]) -> [u64; N] {
         let add = |sums: [u64; N], one: [u64; N]| std::array::from_fn(|at| sums[at] + one[at]);
         self.parts.resize(slots.capacity() / SUMMED_SLOTS + 1, [0; N]);

@@ -1,7 +1,7 @@
-//! A sorted list of any length, in chunks that are copied on write. Pure.
+//! A sorted list stored in copy-on-write chunks. Pure.
 //!
-//! Unlike a B-tree of the standard library, it gets its order with each call. So an item may be a
-//! small number that stands for a key elsewhere. A clone costs one pointer for each chunk.
+//! Unlike the standard B-tree, each call supplies the comparator, so an item can be a small index
+//! to a key stored elsewhere. A clone costs one pointer per chunk.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -113,7 +113,7 @@ impl<T: Clone, const CHUNK: usize> Sorted<T, CHUNK> {
         }
     }
 
-    /// The items behind those that are passed, which must be the first ones.
+    /// The items after the prefix that satisfies the predicate.
     pub(crate) fn behind(
         &self,
         is_passed: &dyn Fn(&T) -> bool,
@@ -124,12 +124,12 @@ impl<T: Clone, const CHUNK: usize> Sorted<T, CHUNK> {
         first.chain(chunks.flat_map(|chunk| chunk.iter()))
     }
 
-    /// The chunk and the position of the first item that is not passed, or the end of the last chunk.
+    /// The chunk and index of the first item that fails `is_passed`, or the end of the last chunk.
     fn seek(&self, is_passed: impl Fn(&T) -> bool) -> (usize, usize) {
         let is_all_passed = |chunk: &Arc<VecDeque<T>>| chunk.back().is_some_and(&is_passed);
         match self.chunks.split_last() {
             None => (0, 0),
-            // Times and the sessions of a snapshot come in order.
+            // Fast path: timestamps and snapshot sessions arrive in order.
             Some((last, others)) if is_all_passed(last) => (others.len(), last.len()),
             Some((_, others)) => {
                 let number = others.partition_point(is_all_passed);

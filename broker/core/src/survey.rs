@@ -1,5 +1,5 @@
-//! What an administrator sees of Subscriptions and delayed messages, in engines and in the replicated
-//! state alike. Pure.
+//! Types for admin API scans of subscriptions and delayed messages, shared by engines and the
+//! replicated state. Pure.
 
 use std::collections::HashMap;
 
@@ -8,11 +8,11 @@ use crate::router::Message;
 use crate::topic::{TopicFilter, is_shared, matches};
 use crate::types::{Millis, NodeId};
 
-/// Sessions, Subscriptions and queued messages that one step visits: less than a millisecond.
+/// Sessions, subscriptions and queued messages visited per batch: under a millisecond.
 pub(crate) const STEP_WORK: usize = 2_048;
-/// Delayed messages that one step visits.
+/// Delayed messages visited per batch.
 pub(crate) const DELAYED_STEP: usize = 256;
-/// So many bytes of a filter count as one more Subscription.
+/// Filter bytes that cost as much as one subscription.
 const WORK_BYTES: usize = 256;
 
 /// A session that holds Subscriptions.
@@ -20,13 +20,13 @@ const WORK_BYTES: usize = 256;
 pub struct Holder<'a> {
     /// Its Client Identifier.
     pub client_id: &'a str,
-    /// Its user name, as a session holds it.
+    /// Its username, in the session's stored form.
     pub username: Option<&'a str>,
     /// Whether its client is connected.
     pub is_connected: bool,
     /// Whether the replicated state keeps it.
     pub is_durable: bool,
-    /// Where the state knows its client to be connected. An engine names no node.
+    /// The client's node according to the replicated state. Engines leave it unset.
     pub node: Option<NodeId>,
 }
 
@@ -39,19 +39,19 @@ pub struct HeldSubscription<'a> {
     pub filter: &'a str,
     /// Its options.
     pub options: SubscriptionOptions,
-    /// Messages that the session has as a member of this group, if the visitor asks for that.
+    /// The session's backlog as a member of this group, if the visitor requests it.
     pub backlog: u64,
 }
 
-/// Looks at Subscriptions. It is called under a lock, or on a worker.
+/// Visits subscriptions. Called under a lock or on a worker.
 pub trait SubscriptionVisitor {
     /// Whether backlogs are counted, which takes a pass over the members' queues.
     const COUNTS_BACKLOG: bool = false;
 
-    /// Looks at one Subscription.
+    /// Visits one subscription.
     fn visit(&mut self, held: HeldSubscription<'_>);
 
-    /// Whether this Client Identifier, and every greater one, is of no interest.
+    /// Whether the scan can skip this and all greater client IDs.
     fn is_done_at(&self, _client_id: &str) -> bool {
         false
     }
@@ -63,13 +63,13 @@ pub type DelayedKey = (Millis, u64);
 /// A delayed message.
 #[derive(Debug, Clone, Copy)]
 pub struct HeldMessage<'a> {
-    /// Its place among the others.
+    /// Its sort key.
     pub key: DelayedKey,
     /// The message, under its real topic.
     pub message: &'a Message,
     /// Its publisher's Client Identifier.
     pub client_id: &'a str,
-    /// Its publisher's user name, as a session holds it.
+    /// Its publisher's username, in the session's stored form.
     pub username: Option<&'a str>,
 }
 
@@ -82,13 +82,13 @@ pub fn covers_topic(filter: &str, topic: &str) -> bool {
     }
 }
 
-/// What a look at this filter counts towards [`STEP_WORK`].
+/// The cost of visiting this filter, counted towards [`STEP_WORK`].
 pub(crate) const fn work_of(filter: &str) -> usize {
     1 + filter.len() / WORK_BYTES
 }
 
-/// Shows the Subscriptions of one session, and returns the work done. `shares` has the group of each
-/// queued message.
+/// Visits one session's subscriptions, and returns the cost. `shares` has the group of each queued
+/// message.
 pub(crate) fn show<'a, V: SubscriptionVisitor>(
     holder: Holder<'_>,
     subscriptions: impl Iterator<Item = (&'a str, SubscriptionOptions)> + Clone,

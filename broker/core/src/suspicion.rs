@@ -1,23 +1,23 @@
-//! Tells a bad message from a target that is out of order, by experiment. Pure.
+//! Poison-message detection: distinguishes a bad message from a failing target. Pure.
 //!
-//! A message is at fault only if it fails both before and after another one has passed. While all
-//! fail alike, they wait. Rules and bridges count the messages that their target has taken, and keep a
-//! [`Suspicion`] for each one that it has turned down.
+//! A message is poison only if it fails both before and after another succeeds. While all messages
+//! fail, they stay queued. Rules and bridges count their target's successes, and keep a
+//! [`Suspicion`] for each rejected message.
 
-/// The evidence against one message.
+/// The failure history of one message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Suspicion {
     failures: u8,
-    /// The target's count of passes at the last failure.
+    /// The target's success count at the last failure.
     passes: u64,
     is_witnessed: bool,
 }
 
 impl Suspicion {
-    /// For a message that has failed once, after which another has passed.
+    /// The state after one failure followed by another message's success.
     pub const WITNESSED: Self = Self { failures: 1, passes: 0, is_witnessed: true };
 
-    /// Notes a failure that is this message's own. The target has taken `passes` messages so far.
+    /// Records a failure of this message on its own. `passes` is the target's success count.
     pub const fn fail(&mut self, passes: u64) {
         self.is_witnessed |= self.failures > 0 && passes > self.passes;
         (self.failures, self.passes) = (self.failures.saturating_add(1), passes);
@@ -29,14 +29,14 @@ impl Suspicion {
         self.failures
     }
 
-    /// Whether the message is at fault. `tries` is 2 if the target's answer is always the same, and
-    /// more if it may fail by chance.
+    /// Whether the message is poison. `tries` is 2 for a deterministic target, and higher if
+    /// failures may be intermittent.
     #[must_use]
     pub const fn is_proved(self, tries: u8) -> bool {
         self.is_witnessed && self.failures >= tries
     }
 
-    /// Whether only the success of another message can settle the matter.
+    /// Whether a decision requires another message to succeed first.
     #[must_use]
     pub const fn needs_witness(self, passes: u64) -> bool {
         self.failures > 0 && !self.is_witnessed && passes == self.passes

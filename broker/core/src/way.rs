@@ -1,4 +1,4 @@
-//! What would become of a message at each session that has subscribed to it. Pure.
+//! Dry-run routing: predicts a message's outcome for each subscribed session. Pure.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -13,19 +13,19 @@ use crate::survey::{Holder, covers_topic, work_of};
 use crate::topic::is_shared;
 use crate::types::QoS;
 
-/// What the decision about one receiver counts towards the work of a step.
+/// The cost of evaluating one recipient, counted towards the batch budget.
 const DECISION_WORK: usize = 8;
 
-/// An admitted message that is not sent.
+/// An admitted message that is evaluated but not published.
 #[derive(Debug)]
 pub struct Probe {
     /// The message, under its final topic.
     pub message: Message,
     /// Its publisher's Client Identifier.
     pub publisher: String,
-    /// What durable sessions may keep.
+    /// The durable session limits.
     pub limits: SessionLimits,
-    /// Whether the replicated state would turn it down as a whole.
+    /// Whether the replicated state would reject the message entirely.
     pub is_state_full: bool,
 }
 
@@ -34,49 +34,49 @@ pub struct Probe {
 pub struct Reception<'a> {
     /// The session.
     pub holder: Holder<'a>,
-    /// The whole filter that decides.
+    /// The full filter that determines the outcome.
     pub filter: &'a str,
     /// The QoS of the delivery.
     pub qos: QoS,
-    /// What becomes of the message; for a member, if it is chosen.
+    /// The predicted outcome. For a group member, assumes that it is selected.
     pub fate: Fate,
 }
 
-/// What becomes of a message at one session.
+/// A message's predicted outcome for one session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
     /// It is sent at once.
     Sent,
-    /// It waits for the client to return.
+    /// It is queued until the client reconnects.
     Away,
     /// It waits for the client to read or acknowledge earlier ones.
     Behind,
-    /// It waits for the answer of the client's source of identity.
+    /// It awaits authorisation by the client's identity provider.
     SourceIsAsked,
-    /// The client lacks this right.
+    /// The client lacks this permission.
     Denied(Action, Explanation),
-    /// The client's source of identity has refused the topic.
+    /// The client's identity provider has denied the topic.
     SourceDenies,
-    /// The client's listener shows it only topics below a mount point.
+    /// The topic is outside the mount point of the client's listener.
     OutsideMountPoint,
-    /// It is the client's own.
+    /// No Local suppresses the client's own message.
     NoLocal,
-    /// It has QoS 0, and the client is away.
+    /// It has QoS 0, and the client is offline.
     AwayAtQoS0,
     /// It has QoS 0, and the client reads too slowly.
     SlowConsumer,
     /// The session's queue is full.
     QueueFull,
-    /// The sessions in memory are at their common limit.
+    /// In-memory sessions have reached their total queue limit.
     MemoryFull,
-    /// The replicated state takes no more.
+    /// The replicated state is full.
     StateFull,
     /// It is larger than the client's Maximum Packet Size.
     TooLarge,
 }
 
 impl Fate {
-    /// Its kind.
+    /// The corresponding admin API outcome.
     #[must_use]
     pub const fn outcome(&self) -> WayOutcome {
         match self {
@@ -93,7 +93,7 @@ impl Fate {
         }
     }
 
-    /// `None` if the client has the right.
+    /// `None` if the client has the permission.
     pub(crate) fn unless_allowed(client: &Authorizer, action: Action, text: &str) -> Option<Self> {
         (!client.allows(action, text)).then(|| Self::Denied(action, client.explain(action, text)))
     }
@@ -104,20 +104,20 @@ impl fmt::Display for Fate {
         f.write_str(match self {
             Self::Denied(Action::Receive, why) => return write!(f, "receiving is {why}"),
             Self::Denied(_, why) => return write!(f, "the subscription is now {why}"),
-            Self::Sent => "the client is connected and has room",
-            Self::Away => "the session keeps it until the client returns",
+            Self::Sent => "the client is connected and ready to receive",
+            Self::Away => "the session queues it until the client reconnects",
             Self::Behind => "the client has yet to read or acknowledge earlier messages",
-            Self::SourceIsAsked => "the user's source of identity is asked first, and may deny it",
-            Self::SourceDenies => "the user's source of identity denies this topic",
+            Self::SourceIsAsked => "the user's identity provider must authorise it first",
+            Self::SourceDenies => "the user's identity provider denies this topic",
             Self::OutsideMountPoint => "the topic is outside the mount point of its listener",
             Self::NoLocal => "it is the client's own message, and the subscription has No Local",
-            Self::AwayAtQoS0 => "the client is away, and a delivery of QoS 0 is not queued",
+            Self::AwayAtQoS0 => "the client is offline, and QoS 0 messages are not queued",
             Self::SlowConsumer => "the client reads too slowly, and QoS 0 is not queued",
             Self::QueueFull => "the session's queue is full",
-            Self::MemoryFull => "the queues in this broker's memory are at their common limit",
+            Self::MemoryFull => "this broker's in-memory queues have reached their total limit",
             Self::StateFull => {
-                "the replicated state has no room: its queues, the retained messages or the disk \
-                 are at their limit"
+                "the replicated state is full: its queues, the retained messages or the disk have \
+                 reached their limit"
             }
             Self::TooLarge => "it is larger than the client's Maximum Packet Size",
         })
@@ -125,8 +125,8 @@ impl fmt::Display for Fate {
 }
 
 impl Probe {
-    /// Shows one reception for each matching group of a session, and one for all its other matching
-    /// Subscriptions. `decide` gets the filter and its Maximum QoS. Returns the work done.
+    /// Visits one result per matching group of a session, and one for all its other matching
+    /// subscriptions. `decide` receives the filter and its Maximum QoS. Returns the cost.
     pub(crate) fn show<'a>(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! A message in the forms of the engine and of the SQL.
+//! Converts messages between the engine's and the SQL evaluator's representations.
 
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
@@ -10,7 +10,7 @@ use broker_sql::Properties;
 
 use crate::Site;
 
-/// The message as a transformation reads it. `user` holds its User Properties.
+/// Builds a transformation's input. `user` contains the User Properties.
 pub(crate) fn for_sql<'a>(
     arrival: &Arrival<'a>,
     user: &'a [(&'a str, &'a str)],
@@ -18,7 +18,7 @@ pub(crate) fn for_sql<'a>(
 ) -> broker_sql::Message<'a> {
     let Publish { topic, payload, qos, retain, properties, .. } = *arrival.publish;
     broker_sql::Message {
-        // Only a feed gives a message its number.
+        // Message IDs are assigned only in feeds.
         id: 0,
         topic,
         payload,
@@ -41,7 +41,7 @@ pub(crate) fn for_sql<'a>(
     }
 }
 
-/// What a schema has made of an arrival; `None` if its parts fit into no packet.
+/// Converts a schema's output to an engine message; `None` if it cannot be encoded as a packet.
 pub(crate) fn for_engine(made: &Made, arrival: &Arrival<'_>) -> Option<Message> {
     let user = made.user_pairs();
     let publish = Publish {

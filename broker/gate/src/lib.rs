@@ -1,7 +1,7 @@
-//! The gate of a broker's messages: it has the schemas judge them, and counts the results. Pure.
+//! Schema validation of published messages, with per-schema statistics. Pure.
 //!
-//! It joins `broker-core` and `broker-schema`, which don't know each other. Each thread has its own
-//! [`SchemaGate`]. All gates of a broker share one [`Tallies`].
+//! This crate connects `broker-core` and `broker-schema`, which are independent. Each thread has
+//! its own [`SchemaGate`], and all threads share one [`Tallies`].
 
 mod convert;
 mod schema_gate;

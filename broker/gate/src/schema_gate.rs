@@ -1,4 +1,4 @@
-//! One thread's gate.
+//! The per-thread schema validator.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,31 +17,31 @@ use foldhash::fast::FixedState;
 use crate::convert::{for_engine, for_sql};
 use crate::tallies::{Counter, Tallies};
 
-/// What the user property of a flagged message may add to the largest packet.
+/// Bytes by which a flagged message's User Property may exceed the maximum packet size.
 const FLAG_BYTES_MAX: usize = 1_024;
 
-/// What a gate knows of its broker.
+/// The broker properties that validation needs.
 #[derive(Clone, Debug)]
 pub struct Site {
     /// The broker's name, which a transformation can read.
     pub node: String,
-    /// The broker's random identity.
+    /// The broker's random node ID.
     pub node_id: u64,
-    /// Random bits, for the SQL and for the hashes of repeated messages. One draw serves all gates.
+    /// Random seed for SQL and duplicate-message hashes, shared by all validators.
     pub seed: u128,
-    /// The largest packet that the broker takes. A transformation may make none that is larger.
+    /// The broker's maximum packet size, which also limits transformed messages.
     pub packet_bytes_max: usize,
 }
 
-/// Has a fixed set of schemas judge the messages of one thread. It is cheap to make.
+/// Validates one thread's messages against a fixed set of schemas. Cheap to create.
 #[derive(Debug)]
 pub struct SchemaGate {
     schemas: Schemas,
     tallies: Tallies,
     site: Site,
-    /// The gate's number, and below it a count. No two runs of SQL on a broker have the same.
+    /// The validator ID in the high bits and a counter below: unique per SQL run on a broker.
     draws: u128,
-    /// By the schema's position and the version.
+    /// Keyed by schema index and version.
     counters: HashMap<(usize, Option<u32>), Arc<Counter>, FixedState>,
 }
 
@@ -90,7 +90,7 @@ impl Gate for SchemaGate {
 }
 
 impl SchemaGate {
-    /// A gate that counts in `tallies`.
+    /// Creates a validator that records its statistics in `tallies`.
     #[must_use]
     pub fn new(schemas: Schemas, tallies: Tallies, site: Site) -> Self {
         let draws = u128::from(tallies.next_gate()) << 64;
@@ -108,7 +108,7 @@ impl SchemaGate {
         }
     }
 
-    /// Decides about a message that does not simply pass, and counts it.
+    /// Decides and counts the outcome of a message that does not pass unchanged.
     #[inline(never)]
     fn conclude(&mut self, examination: Examination<'_>, arrival: &Arrival<'_>) -> Passage {
         let user: Vec<_> = arrival.publish.properties.user_properties.iter().collect();
@@ -149,7 +149,7 @@ impl SchemaGate {
         Passage { steps: steps as u64, decision: (!is_plain).then(|| decision.into()) }
     }
 
-    /// Puts the changed message into the decision, or refuses one that a transformation made too large.
+    /// Stores the modified message in the decision, or rejects it if it became too large.
     fn change(
         &self,
         made: &Made,
@@ -181,7 +181,7 @@ impl SchemaGate {
     }
 }
 
-/// The text of the failure that has decided.
+/// The reason of the failure that determined the outcome.
 fn reason_of(verdict: &broker_schema::Verdict) -> Option<&str> {
     use broker_schema::Verdict::{Changed, Disconnect, Pass, Refuse};
     match verdict {

@@ -1,6 +1,6 @@
-//! What each schema has passed and failed on one broker.
+//! Per-schema validation statistics for one broker.
 //!
-//! A gate counts passing messages in counters that only it writes, so it needs no lock for them.
+//! Each validator counts valid messages in its own single-writer counters, without locking.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZero;
@@ -12,12 +12,12 @@ use broker_config::SchemaSpec;
 use broker_core::gate::Failure;
 use broker_core::types::Millis;
 
-/// The failures that are kept of each schema. A new one replaces the oldest.
+/// Recent failures kept per schema. A new one evicts the oldest.
 const LAST_FAILURES_MAX: usize = 20;
-/// A device chooses its topic and its name. Longer ones are cut.
+/// Client-supplied topics and names are truncated to this length.
 const NAME_BYTES_MAX: usize = 200;
 
-/// The counters of all gates of a broker. Clones share them, and they outlive the gates.
+/// The counters of all validators on a broker. Clones share them; they outlive the validators.
 #[derive(Clone, Debug, Default)]
 pub struct Tallies(Arc<Shared>);
 
@@ -38,7 +38,7 @@ struct Tally {
     last_failures: VecDeque<SchemaFailure>,
 }
 
-/// The messages of one version. Gates that have gone are summed up in the first two fields.
+/// Valid messages for one schema version. The first two fields aggregate dropped validators.
 #[derive(Debug, Default)]
 struct Passes {
     count: u64,
@@ -46,7 +46,7 @@ struct Passes {
     counters: Vec<Arc<Counter>>,
 }
 
-/// One gate's messages of one version. It has a cache line of its own.
+/// One validator's message count for one schema version, on its own cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(crate) struct Counter {
@@ -63,7 +63,7 @@ impl Counter {
 }
 
 impl Passes {
-    /// The count, and the time of the last one.
+    /// Returns the count and the time of the last message.
     fn read(&self) -> (u64, u64) {
         self.counters.iter().fold((self.count, self.last_ms), |(count, last_ms), one| {
             (count + one.count.load(Relaxed), last_ms.max(one.last_ms.load(Relaxed)))
@@ -105,7 +105,7 @@ impl Tallies {
         }
     }
 
-    /// The failures since the last call, and the newest one with the name of its schema.
+    /// Returns the failure count since the last call, and the latest failure with its schema name.
     #[must_use]
     pub fn take_news(&self) -> Option<(u64, String, SchemaFailure)> {
         let count = NonZero::new(self.0.untold.swap(0, Relaxed))?;
@@ -116,12 +116,12 @@ impl Tallies {
         Some((count.get(), name.clone(), failure.clone()))
     }
 
-    /// Forgets the schemas that no longer exist.
+    /// Drops the counters of deleted schemas.
     pub fn retain(&self, mut exists: impl FnMut(&str) -> bool) {
         self.schemas().retain(|name, _| exists(name));
     }
 
-    /// A number that no other gate of this broker has.
+    /// Allocates a validator ID that is unique on this broker.
     pub(crate) fn next_gate(&self) -> u64 {
         self.0.gates.fetch_add(1, Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The gate with real schemas.
+//! Validation tests with real schemas.
 
 use std::sync::Arc;
 

@@ -8,8 +8,8 @@ use broker_core::feed::FeedSpec;
 use broker_core::state::UNDELIVERED_TOPIC;
 use broker_core::types::Millis;
 
-/// The user property for a message that follows from an undelivered one. If this one is not delivered
-/// either, the engine makes no further event. Hops can't end that loop, since an event starts at 0.
+/// The loop guard property for a message derived from a dropped delivery. It suppresses further
+/// drop events. The hop count cannot stop that loop, because each event starts at 0.
 pub(crate) fn loop_guard(cause: &Publish<'_>) -> Option<(&'static str, &'static str)> {
     let mut names = cause.properties.user_properties.iter().map(|(name, _)| name);
     let is_guarded =

@@ -1,6 +1,6 @@
-//! The circuit breaker: a source that keeps failing gets one question at a time, with pauses.
+//! Circuit breaker: a failing identity provider receives one probe at a time, with backoff.
 
-/// Failures in a row that open the breaker.
+/// Consecutive failures that open the breaker.
 pub(crate) const FAILURES_MAX: u32 = 5;
 
 /// The pause between a failure and the next probe.
@@ -21,7 +21,7 @@ impl Breaker {
         !self.is_open() || now >= self.probe_at
     }
 
-    /// A question has left. If it is a probe, no other follows before its answer.
+    /// Records a sent request. A probe blocks further requests until it completes.
     pub(crate) const fn asked(&mut self) {
         self.probe_at = u64::MAX;
     }

@@ -1,4 +1,4 @@
-//! Replies that are kept for a fixed time. A full cache drops its oldest one.
+//! A fixed-TTL cache of provider replies. When full, it evicts the oldest entry.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -34,7 +34,7 @@ impl Cache {
         self.remove(key);
         self.by_age.insert((reply.asked_at, key));
         self.replies.insert(key, reply);
-        // Two for one: the cache shrinks over time, and no call pays for all that has expired.
+        // Expire up to two entries per insert, so the cache shrinks at a bounded cost per call.
         for _ in 0..2 {
             if let Some(&(asked_at, oldest)) = self.by_age.first()
                 && (self.len() > self.entries_max || now >= asked_at + self.lifetime)

@@ -1,4 +1,4 @@
-//! Joins the findings of the sources, in their order.
+//! The authentication chain, which combines identity provider results in order.
 
 use std::ops::ControlFlow;
 
@@ -6,16 +6,17 @@ use broker_policy::RefusalReason;
 
 use crate::finding::{Finding, User};
 
-/// One login on its way through the sources.
+/// One login's progress through the provider chain.
 #[derive(Debug, Default)]
 pub struct Chain {
     refusal: Option<RefusalReason>,
 }
 
 impl Chain {
-    /// Takes the next source's finding. `Break` ends the search, with the user if there is one.
+    /// Applies the next provider's result. `Break` ends the chain, with the user if there is one.
     ///
-    /// A failure ends it like a refusal: a later source may know somebody else by the same name.
+    /// A failure also ends the chain, because a later provider may have a different user with the
+    /// same name.
     pub fn step(
         &mut self,
         finding: Finding,
@@ -25,13 +26,13 @@ impl Chain {
             Finding::User(user) => return ControlFlow::Break(Some(user)),
             Finding::NotMine => return ControlFlow::Continue(()),
             Finding::Refused(reason) => self.refusal = self.refusal.or(Some(reason)),
-            // It outranks other refusals, because it tells the client to try again.
+            // Takes precedence over other reasons, because it tells the client to retry.
             Finding::Unavailable => self.refusal = Some(RefusalReason::SourceUnavailable),
         }
         if continue_on_refusal { ControlFlow::Continue(()) } else { ControlFlow::Break(None) }
     }
 
-    /// Why no source has accepted the client. It is `UnknownUser` if none knows it.
+    /// Why no provider accepted the client; `UnknownUser` if none recognised it.
     pub fn refusal(&self) -> RefusalReason {
         self.refusal.unwrap_or(RefusalReason::UnknownUser)
     }

@@ -1,4 +1,4 @@
-//! A source's answer after its checks.
+//! Validated identity provider results.
 
 use std::sync::Arc;
 
@@ -9,50 +9,50 @@ use mqtt_protocol::topic::validate_filter;
 
 use crate::question::Identity;
 
-/// The longest user name. A certificate's subject may be as long.
+/// Maximum username length, large enough for a certificate subject.
 const NAME_BYTES_MAX: usize = 4 * 1024;
 
-/// A user whom a source knows.
+/// An external user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
-    /// The name with source, groups and quotas, as sessions store it.
+    /// The name encoded with provider, groups and quotas, as stored in sessions.
     pub stored_name: Arc<str>,
-    /// The hash that the password must fit; `None` if the source checks credentials itself.
+    /// The password hash to verify; `None` if the provider checks credentials itself.
     pub hash: Option<PasswordHash>,
-    /// The end of the login, in Unix seconds.
+    /// The login's expiry, in Unix seconds.
     pub expires_at: Option<u64>,
-    /// Where its source's rights are.
+    /// The permissions granted by the provider.
     pub rights: Rights,
 }
 
-/// Where the rights are that a source gives a user.
+/// Where a user's provider-granted permissions are stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rights {
     /// In the stored name.
     Stored,
-    /// Here, because they are too many for the name.
+    /// In this list, because they do not fit into the stored name.
     Listed(Grants),
-    /// At the source, which is asked about each topic.
+    /// At the provider, which is queried per topic.
     Remote,
 }
 
-/// Why the broker can't use a source's description of a user.
+/// Why an identity returned by a provider is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UnusableIdentity {
     /// The name is empty, too long or not printable.
-    #[error("the user name must have 1 to {NAME_BYTES_MAX} bytes and no control characters")]
+    #[error("the username must have 1 to {NAME_BYTES_MAX} bytes and no control characters")]
     Name,
     /// A rate is zero.
     #[error("publishes_per_second and bytes_per_second must be at least 1: omit them for no limit")]
     ZeroRate,
     /// There are too many groups or ACL rules.
-    #[error("the groups and the ACL take more than {STORED_BYTES_MAX} bytes: return fewer")]
+    #[error("the groups and ACL rules exceed {STORED_BYTES_MAX} bytes: return fewer")]
     TooLarge,
 }
 
 impl User {
-    /// Checks an identity and adds the source's own groups. Reserved groups and invalid topic filters
-    /// are left out. The order of the answer makes no difference.
+    /// Validates an identity and adds the provider's configured groups. Skips reserved groups and
+    /// invalid topic filters. The order within the response is irrelevant.
     ///
     /// # Errors
     /// [`UnusableIdentity`].
@@ -64,7 +64,7 @@ impl User {
         Self::of_source(&source.name, &source.groups, identity, hash)
     }
 
-    /// As [`Self::new`], for a source of this name and with these groups.
+    /// Like [`Self::new`], with an explicit provider name and groups.
     ///
     /// # Errors
     /// [`UnusableIdentity`].
@@ -121,31 +121,31 @@ impl User {
         Ok(Self { stored_name, hash, expires_at, rights })
     }
 
-    /// Whether the login has ended at this time.
+    /// Whether the login has expired at this time.
     pub fn has_expired(&self, unix_seconds: u64) -> bool {
         self.expires_at.is_some_and(|end| end <= unix_seconds)
     }
 }
 
-/// What one source says about one client.
+/// One provider's result for one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
-    /// The source knows this user.
+    /// The provider found this user.
     User(User),
-    /// The source does not know the user.
+    /// The user is unknown to the provider.
     NotMine,
-    /// The source refuses the user.
+    /// The provider rejects the user.
     Refused(RefusalReason),
-    /// The source has failed, or has too many questions already.
+    /// The provider failed, or its request queue is full.
     Unavailable,
 }
 
-/// A finding and its age.
+/// A timestamped provider result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// What the source says.
+    /// The provider's result.
     pub finding: Finding,
-    /// When the question left. A late answer is no fresher than its question.
+    /// When the request was sent. The reply's age is measured from this time.
     pub asked_at: u64,
 }
 

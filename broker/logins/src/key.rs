@@ -1,4 +1,4 @@
-//! Names questions by a keyed hash, so that the cache holds no password.
+//! Cache keys for provider requests. They are keyed hashes, so the cache stores no passwords.
 
 use broker_policy::{Action, PasswordHash};
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -6,22 +6,22 @@ use sha2::Sha256;
 
 use crate::question::{Proof, Question, Traits};
 
-/// Equal for questions that must get equal answers. It means nothing outside this process.
+/// Identifies equivalent requests. Valid only within this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub(crate) [u8; 32]);
 
-/// A question, reduced to the parts that its source reads.
+/// A request, reduced to the fields that its provider uses.
 #[derive(Debug, Clone)]
 pub struct Query {
-    /// The question.
+    /// The request.
     pub question: Question,
-    /// Names the question.
+    /// The request's cache key.
     pub key: Key,
-    /// Names the user, whose questions take turns.
+    /// Identifies the user, whose requests are serialised.
     pub(crate) user: Key,
 }
 
-/// Makes the keys of one source.
+/// Derives the cache keys for one provider.
 pub struct Keys {
     mac: Hmac<Sha256>,
     traits: Traits,
@@ -33,22 +33,22 @@ impl Keys {
         Self { mac: Hmac::new(&secret.into()), traits }
     }
 
-    /// The query of a login. `None`: the client lacks the name or password that the source needs.
+    /// Builds a login query; `None` if a username or password that the provider needs is missing.
     pub fn login(&self, question: &Question) -> Option<Query> {
         let proof = self.traits.proof;
-        // An empty password has the key of a look-up, and would find its cached answer.
+        // An empty password would have the same key as a lookup, and hit its cached result.
         let has_password = question.password.as_ref().is_some_and(|password| !password.is_empty());
         let is_complete = !question.username.is_empty() && has_password;
         (is_complete || proof == Proof::Token)
             .then(|| self.query(question, proof != Proof::StoredHash))
     }
 
-    /// The query that asks about a user without a password. `None`: the source needs one.
+    /// Builds a user lookup without a password; `None` if the provider requires one.
     pub fn look_up(&self, question: &Question) -> Option<Query> {
         self.traits.proof.can_look_up().then(|| self.query(question, false))
     }
 
-    /// The query about one topic of this client.
+    /// Builds an authorisation query for one topic.
     pub fn access(&self, client: &Question, action: Action, topic: &str) -> Query {
         let token = client.password.as_ref().map_or(&[][..], |token| token.as_slice());
         let user = self.key(&[client.username.as_bytes(), client.client_id.as_bytes(), token]);
@@ -57,7 +57,7 @@ impl Keys {
         Query { question, key, user }
     }
 
-    /// Names the check of a password against a hash.
+    /// The cache key for verifying a password against a hash.
     pub fn attempt(&self, hash: &PasswordHash, password: &[u8]) -> Key {
         self.key(&[hash.as_str().as_bytes(), password])
     }

@@ -1,4 +1,4 @@
-//! How long an outside user stays connected, and when its source is asked again.
+//! Login leases: how long an external user stays connected, and when it is revalidated.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
@@ -9,10 +9,10 @@ use broker_policy::outside::LoginEnd;
 use crate::finding::{Finding, Reply, User};
 use crate::millis;
 
-/// Stands for the cache's time where a source has no cache.
+/// Used in place of the cache TTL if the provider has no cache.
 const UNCACHED_MILLIS: u64 = 60_000;
 
-/// The standing of one connection with its source.
+/// The revalidation state of one connection.
 #[derive(Debug)]
 pub struct Lease {
     user: User,
@@ -20,40 +20,40 @@ pub struct Lease {
     due_at: u64,
     /// The time between two checks.
     interval: u64,
-    /// How long a confirmation lasts while the source is down.
+    /// How long a confirmation stays valid while the provider is down.
     patience: u64,
 }
 
 impl Lease {
-    /// Starts from an answer to a question that left at `confirmed_at`.
+    /// Starts a lease from the response to a request sent at `confirmed_at`.
     pub fn new(source: &Source, user: User, confirmed_at: u64) -> Self {
         let period = if source.cache.is_zero() { UNCACHED_MILLIS } else { millis(source.cache) };
-        // Users who came at once spread over 50 to 90 % of the period. The rest is for the answer.
+        // Spread revalidation over 50 to 90% of the period, leaving time for the response.
         let spread = BuildHasherDefault::<DefaultHasher>::default().hash_one(&user.stored_name);
         let interval = period / 2 + spread % (period * 2 / 5 + 1);
         let patience = period + millis(source.grace);
         Self { user, confirmed_at, due_at: confirmed_at + interval, interval, patience }
     }
 
-    /// The user as the source last described it.
+    /// The user as last returned by the provider.
     pub const fn user(&self) -> &User {
         &self.user
     }
 
-    /// When the source last confirmed the user. Only a newer reply renews the lease.
+    /// When the provider last confirmed the user. Only a newer reply renews the lease.
     pub const fn confirmed_at(&self) -> u64 {
         self.confirmed_at
     }
 
-    /// When the source is to be asked again.
+    /// When the next revalidation is due.
     pub const fn due_at(&self) -> u64 {
         self.due_at
     }
 
-    /// Takes the source's new reply.
+    /// Applies a new reply from the provider.
     ///
     /// # Errors
-    /// The reason why the connection must end.
+    /// The reason for closing the connection.
     pub fn renew(&mut self, now: u64, reply: Reply) -> Result<(), LoginEnd> {
         let deadline = self.confirmed_at + self.patience;
         match reply.finding {

@@ -1,10 +1,10 @@
-//! Decisions about identity sources: chain, cache, circuit breaker and limits. Pure.
+//! Authentication logic for identity providers: chain, cache, circuit breaker and limits. Pure.
 //!
-//! A [`Scheduler`] decides which [`Question`] one source gets, and when. The source's [`Answer`] is
-//! checked and becomes a [`Finding`]. A [`Chain`] joins the findings of all sources. A [`Lease`] says how
-//! long an accepted user stays connected.
+//! A [`Scheduler`] decides when each [`Question`] is sent to a provider. The provider's [`Answer`]
+//! is validated into a [`Finding`]. A [`Chain`] combines the results of all providers. A [`Lease`]
+//! determines how long an accepted user stays connected.
 //!
-//! `now` is in milliseconds of a clock that never goes back.
+//! `now` is monotonic time in milliseconds.
 
 mod breaker;
 mod cache;

@@ -1,4 +1,4 @@
-//! The question to a source, and its answers.
+//! Request and response types for identity providers.
 
 use std::fmt;
 
@@ -7,16 +7,16 @@ use broker_policy::outside::Grant;
 use broker_policy::{Action, PasswordHash, Quotas, RefusalReason};
 use zeroize::Zeroizing;
 
-/// A question about one user.
+/// An authentication or authorisation request for one user.
 #[derive(Clone, Default)]
 pub struct Question {
-    /// The User Name of CONNECT. It is empty if the client sent a token alone.
+    /// The username from CONNECT; empty if the client sent only a token.
     pub username: String,
-    /// The Client Identifier.
+    /// The client ID.
     pub client_id: String,
-    /// The password or token, never empty. `None` asks for a look-up, which proves nothing.
+    /// The password or token, never empty. `None` requests a lookup without authentication.
     pub password: Option<Zeroizing<Vec<u8>>>,
-    /// What a user who is in wants to do, and with which topic. [`Answer::Accepted`] allows it.
+    /// The action and topic to authorise for a connected user. [`Answer::Accepted`] allows it.
     pub access: Option<(Action, Box<str>)>,
 }
 
@@ -26,22 +26,22 @@ impl fmt::Debug for Question {
     }
 }
 
-/// A user as a source describes it. Nothing in it is checked yet.
+/// An unvalidated user, as returned by a provider.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The name that `%u` stands for.
+    /// The name that `%u` expands to.
     pub name: String,
     /// Names of groups in the policy.
     pub groups: Vec<String>,
     /// Limits on the user's connections and messages.
     pub quotas: Quotas,
-    /// The end of the login, in Unix seconds.
+    /// The login's expiry, in Unix seconds.
     pub expires_at: Option<u64>,
     /// Topics that mosquitto-go-auth's tables grant.
     pub grants: Vec<Grant>,
     /// Whether the user is a superuser of mosquitto-go-auth.
     pub is_superuser: bool,
-    /// Whether the source wants a question about each topic.
+    /// Whether the provider authorises each topic individually.
     pub is_asked: bool,
     /// The login's own ACL, in order.
     pub acl: Vec<LoginRule>,
@@ -54,24 +54,24 @@ impl Identity {
     }
 }
 
-/// A source's answer. Its texts go to the log, and hold no secrets.
+/// A provider's response. Its strings are logged and contain no secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// The credential is right. After a look-up: the user exists and is enabled.
+    /// The credential is valid or, for a lookup, the user exists and is enabled.
     Accepted(Identity),
-    /// The client is this user if its password fits the hash.
+    /// The client is this user if its password matches the hash.
     Hash(PasswordHash, Identity),
-    /// The source does not know the user. The next source is asked.
+    /// The user is unknown to this provider. The next provider is tried.
     NotMine,
-    /// The source knows the user and refuses it.
+    /// The user exists but is rejected.
     Refused(Refusal),
-    /// The source works, but its entry for this user is broken.
+    /// The provider is healthy, but its entry for this user is invalid.
     Unusable(String),
-    /// The source failed.
+    /// The provider failed.
     Unavailable(String),
 }
 
-/// Why a source refuses a user.
+/// Why a provider rejects a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
     /// The password is wrong.
@@ -82,7 +82,7 @@ pub enum Refusal {
     TokenExpired,
     /// The token's signature, algorithm or claims are wrong.
     TokenInvalid,
-    /// The source gives no reason.
+    /// The provider gave no reason.
     Denied,
 }
 
@@ -98,30 +98,30 @@ impl From<Refusal> for RefusalReason {
     }
 }
 
-/// The parts of a question that a source reads.
+/// Describes which request fields a provider uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Traits {
-    /// How the source checks a credential.
+    /// How the provider verifies credentials.
     pub proof: Proof,
-    /// Whether its answer may depend on the Client Identifier.
+    /// Whether its response may depend on the client ID.
     pub uses_client_id: bool,
 }
 
-/// How a source checks a credential.
+/// How a provider verifies credentials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Proof {
     /// It returns a hash, and never sees the password.
     StoredHash,
-    /// It checks the password, and also answers look-ups.
+    /// It verifies the password, and also supports lookups.
     PasswordAndLookUp,
-    /// It answers only questions with a password.
+    /// It requires a password in every request.
     Password,
-    /// It checks a token, which names the user.
+    /// It verifies a token that identifies the user.
     Token,
 }
 
 impl Proof {
-    /// Whether the source answers a question without a password.
+    /// Whether the provider supports lookups without a password.
     pub const fn can_look_up(self) -> bool {
         matches!(self, Self::StoredHash | Self::PasswordAndLookUp)
     }

@@ -1,7 +1,8 @@
-//! Decides which questions reach one source, and when.
+//! Schedules the requests to one identity provider.
 //!
-//! The cache answers first. Equal questions share one request. The questions about one user take turns.
-//! All others leave in the order of their arrival, within the limit and while the breaker allows it.
+//! The cache is checked first. Identical requests are coalesced, and requests for the same user are
+//! serialised. Others are sent in arrival order, subject to the concurrency limit and the circuit
+//! breaker.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -16,37 +17,37 @@ use crate::key::{Key, Query};
 use crate::millis;
 use crate::question::Question;
 
-/// The memory of waiting logins: room for about 100,000. Further ones find the source unavailable.
+/// Memory limit for waiting logins, about 100,000. Further logins fail as unavailable.
 pub(crate) const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// What a waiting login counts for, beside its texts.
+/// Memory overhead per waiting login, excluding its strings.
 const WAITER_BYTES: usize = 256;
 
-/// Different questions that wait for one user. Further ones find the source unavailable.
+/// Maximum distinct requests queued per user. Further requests fail as unavailable.
 pub(crate) const QUESTIONS_PER_USER_MAX: usize = 64;
 
 /// A login that waits for a reply.
 pub trait Waiter {
-    /// Whether it has given up.
+    /// Whether the login was cancelled.
     fn is_gone(&self) -> bool;
-    /// Hands the reply over.
+    /// Delivers the reply.
     fn tell(self, reply: Reply);
 }
 
-/// The numbers of one source.
+/// Statistics for one provider.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Questions that the source got.
+    /// Requests sent to the provider.
     pub questions: u64,
-    /// Questions that it failed to answer.
+    /// Failed requests.
     pub failures: u64,
-    /// Questions that the cache answered.
+    /// Requests served from the cache.
     pub cache_hits: u64,
-    /// Answers and refusals in the cache.
+    /// Positive and negative cache entries.
     pub cache_entries: u64,
-    /// Questions under way.
+    /// Requests in flight.
     pub requests: u64,
-    /// Questions that wait for their turn.
+    /// Queued requests.
     pub waiting: u64,
     /// Whether the circuit breaker is open.
     pub is_breaker_open: bool,
@@ -68,7 +69,7 @@ impl std::ops::Add for Load {
     }
 }
 
-/// A question that waits or is under way.
+/// A queued or in-flight request.
 struct Request<W> {
     question: Question,
     user: Key,
@@ -76,10 +77,10 @@ struct Request<W> {
     bytes: usize,
 }
 
-/// The cache, the queue and the circuit breaker of one source.
+/// The cache, queue and circuit breaker of one provider.
 pub struct Scheduler<W> {
     answers: Cache,
-    /// Kept apart, so that a flood of unknown names pushes no user out.
+    /// A separate negative cache, so that a flood of unknown names evicts no valid user.
     refusals: Cache,
     breaker: Breaker,
     requests: HashMap<Key, Request<W>>,
@@ -92,7 +93,7 @@ pub struct Scheduler<W> {
 }
 
 impl<W: Waiter> Scheduler<W> {
-    /// An idle scheduler with the source's limits.
+    /// Creates an idle scheduler with the provider's limits.
     pub fn new(source: &Source) -> Self {
         let cache = |lifetime| Cache::new(millis(lifetime), source.cache_entries_max as usize);
         Self {
@@ -108,7 +109,7 @@ impl<W: Waiter> Scheduler<W> {
         }
     }
 
-    /// The cached reply, if its question left at `since` or later.
+    /// Returns the cached reply, if its request was sent at or after `since`.
     pub fn cached(&mut self, now: u64, key: Key, since: u64) -> Option<Reply> {
         let reply = self.answers.get(now, key).or_else(|| self.refusals.get(now, key));
         let reply = reply.filter(|reply| reply.asked_at >= since)?.clone();
@@ -116,7 +117,7 @@ impl<W: Waiter> Scheduler<W> {
         Some(reply)
     }
 
-    /// Queues a question. Call [`Self::next_question`] afterwards.
+    /// Queues a request. Call [`Self::next_question`] afterwards.
     pub fn enqueue(&mut self, now: u64, query: &Query, waiter: W) {
         let Question { username, client_id, password, access } = &query.question;
         let bytes = WAITER_BYTES
@@ -150,7 +151,7 @@ impl<W: Waiter> Scheduler<W> {
         self.waiting_bytes += bytes;
     }
 
-    /// A question that may leave now. Each one needs a call of [`Self::answered`].
+    /// Returns the next request to send. Complete each with [`Self::answered`].
     pub fn next_question(&mut self, now: u64) -> Option<(Key, Question)> {
         loop {
             let key = *self.ready.front()?;
@@ -171,7 +172,7 @@ impl<W: Waiter> Scheduler<W> {
         }
     }
 
-    /// Keeps the reply and tells all who wait for it. Call [`Self::next_question`] afterwards.
+    /// Caches the reply and notifies its waiters. Call [`Self::next_question`] afterwards.
     pub fn answered(&mut self, now: u64, key: Key, reply: Reply) {
         self.load.requests -= 1;
         self.breaker.answered(now, reply.finding == Finding::Unavailable);
@@ -199,7 +200,7 @@ impl<W: Waiter> Scheduler<W> {
         request.waiters.into_iter().for_each(|waiter| waiter.tell(reply.clone()));
     }
 
-    /// Keeps the fact that a password does not fit a hash, for as long as a refusal.
+    /// Records a password mismatch in the negative cache.
     pub fn note_wrong(&mut self, now: u64, attempt: Key) {
         let finding = Finding::Refused(RefusalReason::WrongPassword);
         self.refusals.insert(now, attempt, Reply { finding, asked_at: now });
@@ -210,27 +211,27 @@ impl<W: Waiter> Scheduler<W> {
         self.refusals.get(now, attempt).is_some()
     }
 
-    /// Drops an answer if its question left before `since`.
+    /// Evicts a reply whose request was sent before `since`.
     pub fn invalidate(&mut self, now: u64, key: Key, since: u64) {
         if self.answers.get(now, key).is_some_and(|reply| reply.asked_at < since) {
             self.answers.remove(key);
         }
     }
 
-    /// The newest answer about this user. It reads the whole cache.
+    /// Returns the newest cached entry for this user. Scans the whole cache.
     pub fn user_named(&self, now: u64, name: &str) -> Option<User> {
         let replies = self.answers.replies(now);
         let users = replies.filter_map(|reply| Some((reply.asked_at, reply.user_named(name)?)));
         users.max_by_key(|(asked_at, _)| *asked_at).map(|(_, user)| user.clone())
     }
 
-    /// Drops the answers about this user. Refusals hold no names, so all of them go.
+    /// Evicts this user's entries, and all negative entries, since those store no names.
     pub fn forget(&mut self, name: &str) {
         self.answers.retain(|reply| reply.user_named(name).is_none());
         self.refusals.retain(|_| false);
     }
 
-    /// The numbers now.
+    /// Returns the current statistics.
     pub fn load(&self) -> Load {
         Load {
             cache_entries: (self.answers.len() + self.refusals.len()) as u64,

@@ -1,12 +1,12 @@
-//! Files that are there whole or not at all. IO.
+//! Atomic, durable file writes. IO.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Writes a file readable by its owner alone, so that a crash leaves the old content or the new:
-/// a temporary file beside it, fsync, rename, fsync of the directory.
+/// Writes an owner-only file so that a crash leaves either the old or the new content: write a
+/// temporary file, fsync, rename, fsync the directory.
 pub fn write_file_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
@@ -20,7 +20,7 @@ pub fn write_file_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Makes a created, renamed or removed name durable.
+/// Syncs the parent directory, making a create, rename or delete durable.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(parent)?.sync_all()

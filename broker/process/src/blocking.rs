@@ -24,7 +24,7 @@ fn spawn_erased(work: Box<dyn FnOnce() -> Output + Send>) -> JoinHandle<Output> 
     tokio::task::spawn_blocking(work)
 }
 
-/// Runs `act` on a new thread, which goes on if the future is dropped.
+/// Runs `act` on a new thread, which continues if the future is dropped.
 pub async fn aside<T: Send + 'static>(
     name: &str,
     stack_bytes: usize,
@@ -33,5 +33,5 @@ pub async fn aside<T: Send + 'static>(
     let (sender, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes);
     thread.spawn(move || drop(sender.send(act())))?;
-    result.await.map_err(|_| io::Error::other("its thread has panicked"))
+    result.await.map_err(|_| io::Error::other("the background thread panicked"))
 }

@@ -1,35 +1,35 @@
-//! How long something takes, counted by bounds as Prometheus' histograms are. Pure.
+//! Prometheus-style latency histograms. Pure.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Upper bounds in microseconds; what takes longer is in none of them.
+/// Bucket upper bounds, in microseconds.
 pub const BOUNDS_MICROS: [u64; 14] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     2_500_000, 5_000_000,
 ];
 
-/// Times since the start, by bounds. Any thread may count, and any read.
+/// A thread-safe histogram of durations since startup.
 #[derive(Debug, Default)]
 pub struct Latency {
-    /// Those above the bound before, up to their own; the last are above all.
+    /// Non-cumulative bucket counts. The last is the overflow bucket.
     counts: [AtomicU64; BOUNDS_MICROS.len() + 1],
     sum_micros: AtomicU64,
 }
 
-/// Times as they were at one moment.
+/// A histogram snapshot.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LatencyCounts {
-    /// Those up to each bound, those of lower bounds included.
+    /// Cumulative count per bucket.
     pub cumulative: [u64; BOUNDS_MICROS.len()],
-    /// All of them.
+    /// The total number of samples.
     pub count: u64,
     /// Their sum, in microseconds.
     pub sum_micros: u64,
 }
 
 impl Latency {
-    /// Counts one.
+    /// Records one sample.
     pub fn note(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let at = BOUNDS_MICROS.partition_point(|bound| *bound < micros);
@@ -39,7 +39,7 @@ impl Latency {
         self.sum_micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// What was counted until now.
+    /// Returns a snapshot.
     #[must_use]
     pub fn read(&self) -> LatencyCounts {
         let mut read = LatencyCounts {
@@ -60,9 +60,9 @@ impl Latency {
 /// The durations of a thread's event-loop iterations.
 #[derive(Debug, Default)]
 pub struct Turns {
-    /// By the wall clock.
+    /// Wall-clock time.
     pub wall: Latency,
-    /// By the thread's own CPU time, which leaves out waits for a core or a disk.
+    /// Thread CPU time, which excludes scheduling and disk waits.
     pub cpu: Latency,
 }
 

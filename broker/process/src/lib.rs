@@ -1,4 +1,4 @@
-//! What all threads of a broker use: the log, locks, vital threads, small files.
+//! Process-wide utilities: logging, locks, critical task supervision and file helpers.
 
 pub mod atomic_file;
 pub mod blocking;

@@ -1,11 +1,11 @@
-//! A lock that ignores poisoning. Layer: bottom.
+//! Mutex locking that ignores poisoning. Layer: bottom.
 //!
-//! What these locks guard is changed in single steps that cannot leave it half done, so a panic
-//! elsewhere is no reason to stop everyone who comes after.
+//! The guarded data is updated in single steps that cannot leave it inconsistent, so a panic need
+//! not propagate to other threads.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Locks, whether or not a holder before panicked.
+/// Locks the mutex, ignoring poisoning.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,7 @@
-//! What the process can't do without: a panic in it ends the process. Layer: bottom.
+//! Critical tasks and threads, whose panic stops the process. Layer: bottom.
 //!
-//! A runtime keeps a panic to its task, and the system keeps one to its thread. Whoever needs what was
-//! done there would wait for ever, behind ports that are open.
+//! A panic normally ends only its own task or thread. The broker would then hang with its ports
+//! still open.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -10,21 +10,21 @@ use std::sync::LazyLock;
 use futures::FutureExt as _;
 use tokio::sync::watch;
 
-/// What has panicked first.
+/// The first critical panic.
 static FAILURE: LazyLock<watch::Sender<Option<String>>> = LazyLock::new(watch::Sender::default);
 
-/// Runs a task; a panic in it ends the process, and the task.
+/// Runs a task whose panic stops the process.
 pub async fn task<T>(name: &str, task: impl Future<Output = T>) -> T {
     let ended = AssertUnwindSafe(task).catch_unwind().await;
     ended.unwrap_or_else(|panic| fail(name, panic))
 }
 
-/// The same for what a thread does.
+/// Runs a thread body whose panic stops the process.
 pub fn thread<T>(name: &str, work: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| fail(name, panic))
 }
 
-/// Waits until something vital has panicked; says what, and its message. Cancel-safe.
+/// Waits for a critical task to panic, and returns its name and message. Cancel-safe.
 pub async fn failure() -> String {
     let mut failure = FAILURE.subscribe();
     match failure.wait_for(Option::is_some).await {
@@ -34,18 +34,18 @@ pub async fn failure() -> String {
     }
 }
 
-/// What a panic said.
+/// Extracts the message from a panic payload.
 pub fn panic_message(panic: &(dyn Any + Send)) -> &str {
     match (panic.downcast_ref::<String>(), panic.downcast_ref::<&str>()) {
         (Some(text), _) => text,
         (None, Some(text)) => text,
-        (None, None) => "without a message",
+        (None, None) => "no message",
     }
 }
 
 fn fail(name: &str, panic: Box<dyn Any + Send>) -> ! {
     let message = panic_message(&*panic);
-    tracing::error!(name, panic = message, "this broker must stop: a part of it has panicked");
+    tracing::error!(name, panic = message, "stopping the broker: a critical task panicked");
     let reason = format!("{name} has panicked: {message}");
     FAILURE.send_if_modified(|first| {
         let is_first = first.is_none();

@@ -1,8 +1,8 @@
-//! Wakes another thread once for all that this thread's ready tasks send it.
+//! Coalesces cross-thread wake-ups.
 //!
-//! A receiver that is woken at the first message often takes the sender's core, handles that message and
-//! sleeps again. Each message then costs two context switches. Here the wake-up waits behind the tasks that
-//! are ready, and never for a timer.
+//! A receiver woken by the first message often preempts the sender, handles that message and sleeps
+//! again, which costs two context switches per message. This module defers the wake-up until the
+//! sender's ready tasks have run. It uses no timer.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -54,8 +54,8 @@ pub async fn gathered<F: Future>(receive: F) -> F::Output {
     .await
 }
 
-/// Carries out this thread's wake-ups of [`gathered`] receivers, until it is dropped. Spawn it once, on a
-/// runtime of one thread. That thread must not block until such a receiver answers.
+/// Performs this thread's deferred wake-ups of [`gathered`] receivers until dropped. Spawn it once,
+/// on a single-threaded runtime. That thread must never block on such a receiver.
 pub async fn gather() {
     struct End;
 

@@ -17,7 +17,7 @@ pub fn network_of(address: IpAddr) -> IpAddr {
 pub fn bind_tcp(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
-        // The unspecified address stands for IPv4 too, whatever the system's default is.
+        // The unspecified address also accepts IPv4, regardless of the system default.
         socket.set_only_v6(false)?;
     }
     socket.set_reuse_address(true)?;

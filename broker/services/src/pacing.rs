@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// Between two portions of a drain.
+/// The interval between disconnect batches.
 const PORTION_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Cuts a pace into whole clients.
+/// Converts a rate to a whole number of clients per tick.
 #[derive(Debug, Default)]
 pub struct Portions {
-    /// What is left over, in clients times milliseconds per second.
+    /// The fractional remainder, in thousandths of a client.
     rest: u64,
 }
 
 impl Portions {
-    /// Ticks when a portion is due.
+    /// Ticks when a batch is due.
     pub fn interval() -> Interval {
         let mut interval = interval(PORTION_INTERVAL);
-        // A thread that was late does not make up for it in one go.
+        // Do not burst to catch up on missed ticks.
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         interval
     }

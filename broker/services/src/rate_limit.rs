@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use broker_core::token_bucket::TokenBucket;
 
-/// Most keys that one limit remembers.
+/// Maximum keys tracked per limiter.
 const KEYS_MAX: usize = 100_000;
 
-/// Allows each key a number of events at once, and that number in each period on average.
+/// A per-key rate limiter whose burst size equals its allowance per period.
 pub struct RateLimit<K> {
     /// The share of the period that one event uses. Both are in nanoseconds.
     cost: u64,
@@ -38,15 +38,15 @@ impl<K: Hash + Eq> RateLimit<K> {
         self.buckets.entry(key).or_default().charge(now.as_nanos() as u64, self.cost);
     }
 
-    /// Takes back an event that was counted.
+    /// Refunds a counted event.
     pub fn take_back(&mut self, key: &K) {
         if let Some(bucket) = self.buckets.get_mut(key) {
             bucket.full_at = bucket.full_at.saturating_sub(self.cost);
         }
     }
 
-    /// Forgets the keys that have used least. So a flood of new keys neither locks anybody out nor
-    /// frees a key that is at its limit.
+    /// Evicts the keys with the lowest usage, so that a flood of new keys neither locks clients out
+    /// nor resets a key that is at its limit.
     fn forget_half(&mut self) {
         let mut times: Vec<u64> = self.buckets.values().map(|bucket| bucket.full_at).collect();
         let middle = times.len() / 2;

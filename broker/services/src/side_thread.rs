@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::network::bind_tcp;
 
-/// Connections that wait in the kernel for a place.
+/// The TCP listen backlog.
 const BACKLOG: i32 = 1024;
 
 /// Binds `address` and listens on it.
@@ -18,7 +18,7 @@ pub fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     bind_tcp(address).and_then(|socket| socket.listen(BACKLOG).map(|()| socket.into()))
 }
 
-/// Starts the thread. It and a task of `tasks` end together. Gives the port's address.
+/// Starts the thread, tied to a task in `tasks`, and returns the bound address.
 pub fn start<F: Future<Output = ()>>(
     tasks: &mut JoinSet<()>,
     name: &'static str,
@@ -40,7 +40,7 @@ pub fn start<F: Future<Output = ()>>(
     };
     let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
         if let Err(error) = run() {
-            tracing::error!(%error, "{name} can't be served");
+            tracing::error!(%error, "cannot serve {name}");
         }
     });
     thread?;

@@ -1,5 +1,4 @@
-//! What stands before the admin API: the check of the host, the sub-path, the page, and the headers
-//! that confine it.
+//! Console middleware for the admin API: host check, sub-path, static files and security headers.
 
 use std::sync::Arc;
 
@@ -18,10 +17,10 @@ use broker_config::Console;
 use super::page::{FILES, items};
 use broker_admin::Refusal;
 
-/// How all routes of the admin API begin.
+/// Path prefix of all admin API routes.
 const API: &str = "/v1/";
 
-/// Every answer has these, unless it has set one itself.
+/// Default headers of every response.
 const HEADERS: [(HeaderName, &str); 6] = [
     (
         CONTENT_SECURITY_POLICY,
@@ -54,14 +53,14 @@ async fn front(
 
 async fn answer(console: Option<&Console>, mut request: Request, api: Next) -> Response {
     let host = request.headers().get(HOST).map(|host| host.to_str().unwrap_or_default());
-    // Browsers always name the host. Health checks may not.
+    // Browsers always send the host. Health checks may not.
     if console.zip(host).is_some_and(|(console, host)| !console.serves_host(host)) {
         let message = "the console is not served under this host name: set console.external_url to \
                        the URL that you opened, or add the name to console.hosts";
         return Refusal::new(Reason::Forbidden, message).into_response();
     }
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
-    // Programs on the admin port are told that a path is wrong.
+    // API clients on the admin port get an error for an unknown path.
     let is_redirected =
         console.is_some() || items(request.headers(), ACCEPT).any(|kind| kind == "text/html");
     match target(request.uri().path(), FILES.iter().map(|file| file.path)) {
@@ -80,7 +79,7 @@ async fn answer(console: Option<&Console>, mut request: Request, api: Next) -> R
     api.run(request).await
 }
 
-/// What a path asks for.
+/// The resource that a path resolves to.
 #[derive(Debug, PartialEq, Eq)]
 enum Target<'a> {
     /// The file with this number.
@@ -91,7 +90,7 @@ enum Target<'a> {
     Api { prefix_bytes: usize },
 }
 
-/// Any sub-path is taken, so a proxy may keep or strip its prefix.
+/// Any sub-path is accepted, so a proxy may keep or strip its prefix.
 fn target<'a, 'f>(path: &'a str, mut files: impl Iterator<Item = &'f str>) -> Target<'a> {
     if path.starts_with(API) || [path::HEALTHZ, path::READYZ, path::METRICS].contains(&path) {
         return Target::Api { prefix_bytes: 0 };

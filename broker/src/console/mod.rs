@@ -1,4 +1,4 @@
-//! The console: its page in front of the admin API, and its own port and thread.
+//! The web console's server: static files in front of the admin API, on its own port and thread.
 //!
 //! Layer: beside the admin API. IO. `page` holds the files that `build.rs` embeds.
 
@@ -30,7 +30,7 @@ impl ConsolePort {
         config.console.listen.map(bind).transpose()
     }
 
-    /// Starts the thread, which ends with `tasks`. Gives the port's address.
+    /// Starts the thread, which stops with `tasks`. Returns the bound address.
     pub(crate) fn start(
         self,
         tasks: &mut JoinSet<()>,

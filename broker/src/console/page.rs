@@ -1,4 +1,4 @@
-//! The files of the page, as HTTP answers.
+//! Serves the console's embedded static files.
 
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 
 /// One embedded file.
 pub(super) struct File {
-    /// Below the page's folder.
+    /// Relative to the console's root directory.
     pub(super) path: &'static str,
     /// Its `ETag`.
     tag: &'static str,
@@ -19,7 +19,7 @@ pub(super) struct File {
 pub(super) static FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/page.rs"));
 
 impl File {
-    /// The answer to a request with these headers.
+    /// Builds the response for these request headers.
     pub(super) fn answer(&self, request: &HeaderMap) -> Response {
         // The name of an asset holds a digest of its content.
         let cache = match self.path.starts_with("assets/") {

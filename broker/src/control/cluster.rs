@@ -1,4 +1,4 @@
-//! Dynamic security in a cluster: its records are in the log, with the owner `dynsec`.
+//! Dynamic security store for clusters: records in the Raft log, owned by `dynsec`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,16 +15,15 @@ use broker_cluster::records::Records;
 use broker_process::telemetry::Chain;
 use broker_process::text_file::read_text;
 
-/// Between two looks whether the cluster is ready for the import.
+/// Poll interval while waiting for the cluster to be ready for the import.
 const READY_POLL: Duration = Duration::from_millis(100);
-/// After an import that failed.
 const IMPORT_RETRY: Duration = Duration::from_secs(5);
 
-/// What one edit for a batch has done.
+/// The result of one edit for a command batch.
 enum Step {
-    /// It has removed these clients, which the batch deletes and creates again.
+    /// Removed these clients, which the batch deletes and recreates.
     Removed(Vec<Record>),
-    /// It has completed the batch, and says whether that changed anything.
+    /// Completed the batch; the flag is set if anything changed.
     Done(Outcome, bool),
 }
 
@@ -78,7 +77,7 @@ impl Store for Records {
     }
 }
 
-/// Ends when this broker or another one has imported the initial document.
+/// Returns once any broker has imported the initial document.
 pub(crate) async fn import_once(records: &Records, path: &Path) {
     while !State::of(&records.current()).is_imported {
         if !records.is_writable() {
@@ -103,7 +102,7 @@ async fn import_file(records: &Records, path: &Path) -> Result<(), String> {
         let record = key.as_str();
         tracing::warn!(
             record,
-            "the cluster keeps its own record in place of the initial document's"
+            "skipped a record of the initial document: the cluster already has it"
         );
     }
     Ok(())

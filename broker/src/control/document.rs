@@ -1,4 +1,4 @@
-//! The JSON file of a stand-alone broker's dynamic security: created, read and replaced. IO.
+//! Creates, reads and replaces a stand-alone broker's dynamic security JSON file. IO.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -19,9 +19,9 @@ use broker_process::text_file::read_text;
 /// Holds the password of `admin` in a new document.
 const PASSWORD_VARIABLE: &str = "MOSQUITTO_DYNSEC_PASSWORD";
 const PASSWORD_CHARACTERS_MIN: usize = 12;
-const NO_RANDOM: &str = "the system gives no random numbers";
+const NO_RANDOM: &str = "cannot generate random bytes";
 
-/// A document as its file has it. The enforced records differ: see `adapt_document`.
+/// A document as stored on disk. The enforced records differ: see `adapt_document`.
 pub(crate) struct Document {
     pub(crate) policy: Policy,
     pub(crate) path: PathBuf,
@@ -49,7 +49,7 @@ impl Document {
         Ok(Self { policy, path: path.to_owned(), form: read.form, stamp, has_skipped })
     }
 
-    /// Whether the file is as it was last read or written here.
+    /// Whether the file is unchanged since it was last read or written.
     pub(crate) fn is_current(&self) -> bool {
         stamp(&self.path) == self.stamp
     }
@@ -62,7 +62,7 @@ impl Document {
             let copy = self.path.with_added_extension(format!("{checksum:08x}.bak"));
             replace(&copy, &text)?;
             let copy = copy.display();
-            tracing::warn!(%copy, "a change drops unusable entries from the file: a copy has them");
+            tracing::warn!(%copy, "removing unusable entries from the file; a copy preserves them");
             self.has_skipped = false;
         }
         replace(&self.path, &export_at(&policy, self.form, Some(State::of(&policy).change_index)))?;
@@ -99,7 +99,7 @@ fn given_password(file: Option<&Path>) -> Result<Option<String>, String> {
     }
 }
 
-/// Makes a password of 20 characters for each first user, and lists them in a file.
+/// Generates a 20-character password for each initial user and writes them to a file.
 fn generate_passwords(list: &Path) -> Result<Vec<String>, String> {
     let (mut passwords, mut lines) = (Vec::new(), String::new());
     for (username, _) in FIRST_USERS {
@@ -108,22 +108,22 @@ fn generate_passwords(list: &Path) -> Result<Vec<String>, String> {
         passwords.push(password);
     }
     replace(list, &lines).map_err(|error| error.to_string())?;
-    tracing::warn!(path = %list.display(), "this file has the first passwords: delete it after use");
+    tracing::warn!(path = %list.display(), "this file has the initial passwords: delete it after use");
     Ok(passwords)
 }
 
-/// Fails if the file could not be replaced for lack of rights in its folder.
+/// Fails if directory permissions prevent replacing the file.
 pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
     fs::remove_file(temporary(&fs::canonicalize(path)?)?.0)
 }
 
-/// Replaces a user's file, so that a crash leaves the old text or the new one. A symbolic link
-/// stays, and so do mode and owner. A new file is for its owner alone.
+/// Atomically replaces a file, preserving symbolic links, mode and owner. A new file is accessible
+/// only to its owner.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let (name, mut file) = temporary(&path)?;
     let mut write = || {
-        // Only the superuser may give a file away. Without its group, the file stays private.
+        // Only root may change the owner. If the group cannot be set, the file stays private.
         if let Ok(old) = fs::metadata(&path)
             && [Some(old.uid()), None]
                 .iter()
@@ -139,7 +139,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     sync_parent(&path)
 }
 
-/// A new file beside this one. It replaces the remains of a crash, and follows no link.
+/// Creates a sibling temporary file, replacing any stale one and following no symlink.
 fn temporary(path: &Path) -> io::Result<(PathBuf, File)> {
     let name = path.with_added_extension("dunlin-new");
     let _ = fs::remove_file(&name);

@@ -1,7 +1,7 @@
-//! Serves the commands below `$CONTROL`, one message at a time. IO; [`broker_control`] decides.
+//! Serves `$CONTROL` commands, one message at a time. IO; the logic is in [`broker_control`].
 //!
-//! It runs on a thread of its own, because it hashes passwords and writes files. An answer leaves
-//! when the change is committed, every broker enforces it, and the kicks are done.
+//! It has its own thread because it hashes passwords and writes files. It responds once the change
+//! is committed and enforced by every broker, and affected clients are disconnected.
 
 mod cluster;
 mod document;
@@ -25,7 +25,7 @@ pub(crate) use cluster::import_once;
 pub(crate) use document::{Document, check_writable, create_document};
 pub(crate) use users::Users;
 
-/// Keeps the records that dynamic security edits: a cluster's log, or a stand-alone broker's file.
+/// Storage for dynamic security records: the Raft log, or a stand-alone broker's file.
 pub(crate) trait Store {
     /// Runs a batch, and waits until its change is stored and enforced. `None`: the sender's
     /// listener has no dynamic security.
@@ -48,7 +48,7 @@ pub(crate) struct Service<S> {
 }
 
 impl<S: Store> Service<S> {
-    /// Answers requests until the workers have ended.
+    /// Serves requests until the workers stop.
     pub(crate) async fn serve(self, mut requests: mpsc::Receiver<ControlRequest>) {
         while let Some(request) = requests.recv().await {
             let message = &request.message;
@@ -98,7 +98,7 @@ impl<S: Store> Service<S> {
         Some(outcome.responses)
     }
 
-    /// Audits the refused commands, and writes the answer.
+    /// Audits rejected commands and encodes the response.
     async fn conclude(&self, request: &ControlRequest, responses: &Responses) -> Vec<u8> {
         let username = request.message.username.as_deref();
         for (command, failure) in responses.failures() {
@@ -117,11 +117,11 @@ impl<S: Store> Service<S> {
 }
 
 async fn order(request: &ControlRequest, order: ControlOrder) {
-    // A worker that has stopped has no client to tell.
+    // A stopped worker has no client to notify.
     let _ = request.worker.inbox.send(ToWorker::Control(order)).await;
 }
 
-/// The answer to commands whose change the log did not confirm.
+/// The failure for commands whose commit was not confirmed.
 pub(crate) fn unconfirmed(error: RecordsError) -> Failure {
     let reason = Chain(&error);
     Failure::Store(match error {

@@ -1,4 +1,4 @@
-//! Reaches the connections of users on every worker of every broker.
+//! Locates and disconnects users' connections across all workers and brokers.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use broker_cluster::threads::{ControlOrder, ToWorker, UserAddresses, WorkerHandle};
 use broker_cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
 
-/// A broker that takes longer is left out. Its clients are held to the new rights all the same.
+/// Slower brokers are skipped. The new ACLs still apply to their clients.
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bytes of names in one frame.
 const PART_BYTES: usize = 512 << 10;
@@ -34,14 +34,14 @@ pub(crate) struct Users {
 }
 
 impl Users {
-    /// Also serves the requests of other brokers from now on. Call it before clients get in.
+    /// Also starts serving peer requests. Call it before accepting clients.
     pub(crate) fn new(workers: Arc<[WorkerHandle]>, links: Links) -> Self {
         let here = Workers(workers);
         links.serve(FrameKind::CONTROL..=FrameKind::CONTROL, Arc::new(here.clone()));
         Self { here, links }
     }
 
-    /// Disconnects these users of a realm. The empty name stands for clients without one.
+    /// Disconnects these users of a realm. The empty name selects anonymous clients.
     pub(super) async fn kick(&self, realm: Option<&str>, names: impl IntoIterator<Item = &str>) {
         self.ask(Verb::Kick, realm, names).await;
     }
@@ -119,7 +119,7 @@ impl Workers {
 impl PeerHandler for Workers {
     fn peer_frame(&self, _from: NodeId, _kind: u8, body: Bytes, replier: Replier) {
         let Ok((verb, users)) = serde_json::from_slice(&body) else {
-            return replier.fail("the request about users is malformed");
+            return replier.fail("malformed user request");
         };
         let workers = self.clone();
         tokio::spawn(async move {

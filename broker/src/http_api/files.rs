@@ -1,4 +1,4 @@
-//! The files of `http_dir`. IO.
+//! Serves static files from `http_dir`. IO.
 
 use std::path::Path;
 
@@ -10,10 +10,10 @@ use tokio::io::AsyncReadExt as _;
 
 use crate::console::content_type;
 
-/// What a connection holds of a file at a time.
+/// File bytes buffered per connection.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// The file at `path`; `None` if there is none, or if a link leads out of the folder.
+/// Serves the file at `path`; `None` if it is missing or a symlink escapes the directory.
 pub(super) async fn answer(folder: &Path, path: &str) -> Option<Response> {
     let name = format!(".{path}{}", if path.ends_with('/') { "index.html" } else { "" });
     let folder = fs::canonicalize(folder).await.ok()?;

@@ -1,7 +1,7 @@
 //! Mosquitto 2.1's HTTP API, on listeners with protocol `http` or `https` and no `http_publish`.
 //!
-//! Layer: below the listeners. IO, on the main thread. A caller logs in as an MQTT client of that
-//! listener would, and needs the right to receive the topic that equals the request's path.
+//! Layer: below the listeners. IO, on the main thread. Callers authenticate like the listener's
+//! MQTT clients, and need permission to receive the topic equal to the request path.
 
 mod files;
 
@@ -36,7 +36,7 @@ use broker_tls::TlsStore;
 /// Connections of all such listeners. The oldest is closed for a newer one.
 const CONNECTIONS_MAX: usize = 48;
 
-/// What the HTTP API answers from.
+/// Shared state of the HTTP API.
 pub(crate) struct HttpApi {
     listeners: Mutex<Arc<[Listener]>>,
     logins: HttpLogins,
@@ -79,7 +79,7 @@ impl HttpApi {
         })
     }
 
-    /// Takes the listeners' settings after a reload.
+    /// Updates the listener settings after a reload.
     pub(crate) fn set_listeners(&self, listeners: Arc<[Listener]>) {
         *lock(&self.listeners) = listeners;
     }
@@ -135,9 +135,7 @@ impl HttpApi {
         let (request, _) = request.into_parts();
         if request.method != Method::GET {
             let text = match request.uri.path().starts_with("/topics") {
-                true => {
-                    "This listener only reads. To take messages, set its http_publish = true.\n"
-                }
+                true => "This listener is read-only. To publish, set its http_publish = true.\n",
                 false => "Invalid HTTP Method\n",
             };
             return (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, "GET")], text).into_response();
@@ -176,7 +174,7 @@ impl HttpApi {
     }
 }
 
-/// The decoded path. One with `..` would name another file than the right was checked for.
+/// Decodes the path. Rejects `..`, which would bypass the ACL check.
 fn plain_path(encoded: &str) -> Option<String> {
     let path = percent_decode_str(encoded).decode_utf8().ok()?;
     let is_plain = |level: &str| !matches!(level, "" | "." | "..") && !level.contains('\0');
@@ -203,7 +201,7 @@ fn describe(listener: &Listener) -> Value {
 }
 
 fn refuse(origin: Origin, credentials: Option<&Credentials>, reason: RefusalReason) -> Response {
-    // A browser's first request has no credentials, which is no failed login.
+    // A browser's first request has no credentials, and is not a failed login.
     if let Some(credentials) = credentials {
         refused(Refused {
             attempt: Attempt::Login,

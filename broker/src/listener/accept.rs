@@ -18,16 +18,16 @@ use broker_process::vital;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// Wait after an accept that failed: out of descriptors, mostly.
+/// Backoff after a failed accept, usually for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Wait before the next look at a broker that takes in as many clients as it can.
+/// Poll interval while the broker is at its limit of connecting clients.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
-/// Wait before a port that was given up is taken again.
+/// Delay before rebinding a released port.
 const REOPEN_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs a listener for as long as it is polled: open while `gate` is.
+/// Runs a listener, which accepts connections while `gate` is open.
 pub async fn run(
     listener: BoundListener,
     workers: Arc<[WorkerHandle]>,
@@ -64,7 +64,7 @@ async fn serve(
                 tracing::info!(listener = name, "closed to new clients");
             }
             Err(error) => {
-                tracing::error!(listener = name, %error, "can't listen, trying again");
+                tracing::error!(listener = name, %error, "cannot listen, retrying");
                 tokio::time::sleep(REOPEN_PAUSE).await;
             }
         }
@@ -98,8 +98,7 @@ async fn accept_all(
         }
         match socket.accept().await {
             Ok(client) => {
-                // A HUP that came before the client is carried out first. Who comes meanwhile waits in
-                // the kernel's backlog.
+                // Finish any earlier HUP reload first. New clients wait in the kernel backlog.
                 until_not_busy(&listener.counters, workers, admission).await;
                 match &listener.http_api {
                     Some(api) => api.take(listener.id, client.socket, client.address),
@@ -108,14 +107,14 @@ async fn accept_all(
             }
             Err(error) if is_of_one_client(&error) => {}
             Err(error) => {
-                tracing::warn!(listener = listener.listener.name, %error, "accepting failed");
+                tracing::warn!(listener = listener.listener.name, %error, "accept failed");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
 }
 
-/// Waits during a reload, and while as many clients are coming in as the broker takes in at a time.
+/// Waits during a reload, and while the limit of connecting clients is reached.
 pub(super) async fn until_not_busy(
     counters: &ListenerCounters,
     workers: &[WorkerHandle],
@@ -133,7 +132,7 @@ pub(super) async fn until_not_busy(
     }
 }
 
-/// The listener that a client comes to.
+/// The listener that a client connected to.
 pub(super) struct Destination<'a> {
     pub(super) id: ListenerId,
     pub(super) connections_max: u32,
@@ -149,7 +148,7 @@ pub(super) fn hand_over(
 ) {
     let counters = listener.counters;
     let is_full = counters.connections() >= u64::from(listener.connections_max);
-    // Behind a proxy every client has the proxy's address, until its header says another.
+    // Behind a proxy, the client's address is unknown until the PROXY header is read.
     let address = client.address.filter(|_| !listener.is_behind_proxy);
     let Some(place) = admission.enter(address.map(|address| address.ip()), is_full) else {
         return counters.connection_refused();
@@ -166,7 +165,7 @@ pub(super) fn hand_over(
     }
 }
 
-/// Whether accepting failed for reasons of the client that was next, and not for this process.
+/// Whether an accept error concerns only one client, not the process.
 fn is_of_one_client(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,4 +1,4 @@
-//! A socket that listens, TCP or Unix. IO.
+//! A listening TCP or Unix socket. IO.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -10,29 +10,29 @@ use tokio::net::unix::pipe;
 
 use broker_cluster::threads::ClientSocket;
 
-/// So many clients that wait in the backlog together are a storm.
+/// Backlog length that counts as a connection storm.
 const STORM_CLIENTS: u32 = 4;
 
-/// The pause between two looks at the backlog during a storm. The runtime rounds it up to 2 ms at most.
+/// Backlog poll interval during a storm. The runtime rounds it up to at most 2 ms.
 const STORM_PAUSE: Duration = Duration::from_millis(1);
 
-/// A storm is over after so many looks that find fewer clients.
+/// A storm ends after this many polls that find fewer clients.
 const CALM_LOOKS: u32 = 8;
 
-/// A socket that listens.
+/// A listening socket.
 pub(super) struct Acceptor {
     socket: Socket,
-    /// A copy that the runtime watches, except during a storm.
+    /// A duplicate descriptor registered with the runtime, except during a storm.
     ///
-    /// The runtime's listeners watch each new socket, which costs two system calls before a worker can
-    /// have it. This type is its only safe way to watch any descriptor.
+    /// The runtime's listeners register each new socket, which costs two system calls before the
+    /// handover to a worker. This type is its only safe way to poll an arbitrary descriptor.
     watched: Option<pipe::Receiver>,
     is_tcp: bool,
     storm: Storm,
 }
 
-/// Decides whether clients are left to gather in the backlog. Each one alone wakes three threads, which
-/// costs more than its CONNECT. Pure.
+/// Decides whether to batch accepts. Accepting a single client wakes three threads, which costs
+/// more than its CONNECT. Pure.
 #[derive(Default)]
 struct Storm {
     /// Clients since the backlog was last empty.
@@ -41,7 +41,7 @@ struct Storm {
 }
 
 impl Storm {
-    /// The backlog is empty. Says whether to pause instead of watching it.
+    /// Called on an empty backlog. Returns whether to sleep instead of awaiting readiness.
     fn goes_on(&mut self) -> bool {
         self.looks_left = match std::mem::take(&mut self.found) {
             STORM_CLIENTS.. => CALM_LOOKS,
@@ -51,17 +51,17 @@ impl Storm {
     }
 }
 
-/// A client that has come in.
+/// An accepted connection.
 pub(super) struct Accepted {
     pub(super) socket: ClientSocket,
     pub(super) address: Option<SocketAddr>,
 }
 
 impl Drop for Acceptor {
-    /// Ends the listening, also where the port is held on to by another handle.
+    /// Stops listening, even if another handle keeps the port bound.
     fn drop(&mut self) {
         if self.is_tcp {
-            // One that does not listen any more has nothing to end.
+            // The socket may have stopped listening already.
             let _ = self.socket.shutdown(Shutdown::Both);
         }
     }
@@ -79,7 +79,7 @@ impl Acceptor {
         Ok(Self { socket, watched: None, is_tcp, storm: Storm::default() })
     }
 
-    /// The next client. A long backlog lets the thread's other tasks run now and then.
+    /// Accepts the next client, yielding periodically if the backlog is long.
     pub(super) async fn accept(&mut self) -> io::Result<Accepted> {
         let flags = (SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC).bits();
         let (socket, address) = loop {

@@ -16,53 +16,52 @@ use super::acceptor::Acceptor;
 use crate::http_api::HttpApi;
 use broker_cluster::threads::{ListenerCounters, ListenerId};
 
-/// Connections that the kernel keeps until they are accepted: a second's worth of a storm.
+/// The listen backlog: one second of a connection storm.
 const BACKLOG: i32 = 4_096;
 
-/// Ports below are the superuser's to bind.
+/// Lower ports require root.
 const PRIVILEGED_PORTS: u16 = 1_024;
 
 /// Who may connect to a Unix socket: the broker's user and group.
 const UNIX_SOCKET_MODE: u32 = 0o660;
 
-/// A port or path can't be had.
+/// A port or socket path cannot be bound.
 #[derive(Debug, thiserror::Error)]
-#[error("listener {name:?}: bind {place}")]
+#[error("listener {name:?}: cannot bind {place}")]
 pub struct BindError {
     /// The listener.
     pub name: String,
-    /// What it was to bind.
+    /// The address or path.
     pub place: Bind,
-    /// What the system said.
+    /// The OS error.
     pub source: io::Error,
 }
 
 /// A listener with its port or path.
 #[derive(Debug)]
 pub struct BoundListener {
-    /// Its place in the configuration.
+    /// Its index in the configuration.
     pub id: ListenerId,
     /// Its configuration.
     pub listener: Listener,
-    /// Where it is bound; a port is the actual one.
+    /// The bound address, with the actual port.
     pub place: Bind,
-    /// What it publishes.
+    /// Its counters.
     pub counters: Arc<ListenerCounters>,
-    /// Takes its connections in place of the workers.
+    /// Handles its connections instead of the workers.
     pub(crate) http_api: Option<Arc<HttpApi>>,
     socket: Option<Socket>,
-    /// Whether the port is held on to while it is closed: a process that gives up the superuser's rights
-    /// would not get it again.
+    /// Whether the port stays bound while closed: it cannot be rebound after dropping privileges.
     keeps_port: bool,
     /// Held until it listens for the first time.
     opening: Option<mpsc::Sender<()>>,
 }
 
 impl BoundListener {
-    /// Takes the port or path, without listening yet: a client is refused until the node serves.
+    /// Binds without listening, so clients are refused until the node is serving.
     ///
     /// # Errors
-    /// [`BindError`] when it can't be had.
+    /// [`BindError`] if binding fails.
     pub fn bind(id: ListenerId, listener: Listener) -> Result<Self, BindError> {
         let failed = |place, source| BindError { name: listener.name.clone(), place, source };
         let (socket, place) = match &listener.bind {
@@ -98,11 +97,11 @@ impl BoundListener {
         }
     }
 
-    /// Takes the same port of the addresses beside its own, for the same clients: what these publish is
-    /// one. An address that this machine does not have is left out.
+    /// Binds the same port on the listener's additional addresses, with shared counters. Skips
+    /// addresses that the host does not have.
     ///
     /// # Errors
-    /// [`BindError`] when one can't be had.
+    /// [`BindError`] if binding fails.
     pub fn bind_more(&self) -> Result<Vec<Self>, BindError> {
         let Bind::Tcp(first) = &self.place else { return Ok(Vec::new()) };
         let mut more = Vec::new();
@@ -126,18 +125,18 @@ impl BoundListener {
         Ok(more)
     }
 
-    /// Has `opening` dropped once it listens.
+    /// Drops `opening` once the socket is listening.
     pub fn tell_opened(&mut self, opening: mpsc::Sender<()>) {
         self.opening = Some(opening);
     }
 
-    /// What it publishes, with its name.
+    /// The listener's name and counters.
     #[must_use]
     pub fn published(&self) -> (String, Arc<ListenerCounters>) {
         (self.listener.name.clone(), Arc::clone(&self.counters))
     }
 
-    /// A socket that listens.
+    /// Starts listening.
     pub(super) fn open(&mut self) -> io::Result<Acceptor> {
         let socket = match self.socket.take() {
             Some(socket) => socket,
@@ -155,7 +154,7 @@ impl BoundListener {
 impl Drop for BoundListener {
     fn drop(&mut self) {
         if let Bind::Unix(path) = &self.place {
-            // Nobody listens there any more.
+            // The socket file is now stale.
             let _ = std::fs::remove_file(path);
         }
     }
@@ -184,8 +183,7 @@ fn bind_unix(path: &Path) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Removes a socket that an earlier process left; one that somebody listens on stays, and so does
-/// a file that is no socket.
+/// Removes a stale socket file. Sockets in use and other file types are kept.
 fn remove_if_left_behind(path: &Path) -> io::Result<()> {
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|meta| meta.file_type().is_socket());
     if is_socket

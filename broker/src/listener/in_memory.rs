@@ -1,6 +1,7 @@
-//! Clients without sockets, for a benchmark with more clients than the system has files for.
+//! In-memory clients, for benchmarks that would exceed the open file limit.
 //!
-//! Only a program that calls [`run_with_clients`](crate::run::run_with_clients) gets an [`Entrance`].
+//! Only a binary that calls [`run_with_clients`](crate::run::run_with_clients) gets an
+//! [`Entrance`].
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use broker_cluster::threads::{
 /// Starts the task that connects clients in memory. The broker stops if that task ends.
 pub type Clients = Box<dyn FnOnce(Entrance) -> BoxFuture<'static, ()>>;
 
-/// Lets clients in memory into one listener. They count towards its connections, but not its rate.
+/// Connects in-memory clients to a listener, subject to its connection limit but not its rate.
 pub struct Entrance {
     id: ListenerId,
     connections_max: u32,
@@ -38,8 +39,8 @@ impl Entrance {
         Self { id: listener.id, connections_max, counters, workers, admission, gate }
     }
 
-    /// Waits until the broker serves and has room, and hands the client to a worker. A client that is
-    /// turned away is dropped.
+    /// Waits until the broker is serving and has capacity, then passes the client to a worker. A
+    /// rejected client is dropped.
     pub async fn enter(&mut self, client: Box<dyn MemorySocket>) {
         self.gate.wait_for(true).await;
         until_not_busy(&self.counters, &self.workers, &self.admission).await;

@@ -1,7 +1,7 @@
-//! Where clients come in: bound sockets, limits, and the hand-over to a worker.
+//! Client listeners: socket binding, connection limits and handover to workers.
 //!
-//! Layer: above node, below run. IO. A listener is bound when the process starts, so that a taken
-//! port is found at once, and listens only while the node serves.
+//! Layer: above node, below run. IO. Listeners bind at start-up, to detect port conflicts early,
+//! and listen only while the node is serving.
 
 mod accept;
 mod acceptor;

@@ -1,4 +1,4 @@
-//! Starts the admin API on its ports and its socket, and the metrics of a broker that stands alone.
+//! Starts the admin API on its ports and socket, and the stand-alone metrics listener.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use crate::console::{ConsolePort, in_front_of};
 use broker_admin::{self as admin, AdminParts};
 use broker_cluster::threads::{Gate, ListenerCounters};
 
-/// Where the broker answers HTTP.
+/// The broker's HTTP addresses.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Addresses {
     /// The admin API, in a cluster.
     pub(super) api: Option<SocketAddr>,
-    /// Numbers and health alone, of a broker that stands alone.
+    /// Metrics and health checks of a stand-alone broker.
     pub(super) metrics: Option<SocketAddr>,
     /// The console's own port.
     pub(super) console: Option<SocketAddr>,
 }
 
-/// Starts what the configuration names.
+/// Starts the configured endpoints.
 pub(super) async fn start(
     broker: &mut Broker,
     config: &Config,
@@ -46,7 +46,7 @@ pub(super) async fn start(
         let command = format!("mqtt-broker console-link --socket {}", socket.display());
         tracing::info!(
             command,
-            "for a link that logs in to the console, run this as the broker's user"
+            "to get a console login link, run this command as the broker's user"
         );
     }
     tasks.spawn(admin::serve_socket(socket, console.is_some(), context.clone()).boxed());
@@ -57,7 +57,7 @@ pub(super) async fn start(
     Ok(addresses)
 }
 
-/// What the admin API reads and changes.
+/// Collects the admin API's dependencies.
 pub(super) fn parts(
     broker: &Broker,
     config: &Arc<Config>,

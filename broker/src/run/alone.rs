@@ -1,4 +1,4 @@
-//! A broker that stands alone: it founds its cluster of one, and puts the policy into force. IO.
+//! Stand-alone start-up: bootstraps a single-node cluster and applies the policy. IO.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,58 +12,56 @@ use super::file_store::FileStore;
 use super::mosquitto_db::first_state;
 use broker_cluster::meta::{MembershipError, MetaGroup, MetaPhase, ProposeError};
 
-/// From the start until the broker leads its cluster of one; it takes milliseconds.
+/// Timeout for becoming leader, which normally takes milliseconds.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why a broker that stands alone has no policy.
+/// A stand-alone start-up failure.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AloneError {
-    /// The cluster of one can't be founded.
-    #[error("found a cluster of one")]
+    /// The single-node cluster cannot be bootstrapped.
+    #[error("cannot bootstrap a single-node cluster")]
     Found {
-        /// Why.
+        /// The cause.
         source: MembershipError,
     },
-    /// The cluster of one has no leader.
-    #[error(
-        "this broker does not lead its cluster of one: see the log, or start with an empty data_dir"
-    )]
+    /// The single-node cluster has no leader.
+    #[error("the single-node cluster has no leader: see the log, or start with an empty data_dir")]
     NotLeading,
-    /// A file is wrong.
+    /// A policy file is invalid.
     #[error(transparent)]
     Files(#[from] Faults),
-    /// The policy was not taken.
-    #[error("put the policy into force: {reason}")]
+    /// The policy was rejected.
+    #[error("cannot apply the policy: {reason}")]
     Refused {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The policy was not committed.
-    #[error("put the policy into force")]
+    #[error("cannot apply the policy")]
     Propose {
-        /// Why.
+        /// The cause.
         source: ProposeError,
     },
     /// The messages of Mosquitto's bridges were not stored.
-    #[error("take over the queues of Mosquitto's bridges; remove the data folder and start again")]
+    #[error("cannot import Mosquitto's bridge queues; remove the data directory and restart")]
     Queues {
-        /// Why.
+        /// The cause.
         source: FeedError,
     },
-    /// A stream is not in force, so it would miss acknowledged messages.
+    /// A stream is not active, so it would miss acknowledged messages.
     #[error("the streams can't start: {reason}")]
     Streams {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The workers don't enforce it.
-    #[error("the workers did not take the policy over in time")]
+    /// The workers did not apply the policy in time.
+    #[error("timed out waiting for the workers to apply the policy")]
     NotEnforced,
 }
 
-/// Founds the cluster of one unless that has been done, waits until this broker leads it, and
-/// until its workers enforce the policy.
+/// Bootstraps the single-node cluster if necessary, then waits for leadership and for the workers
+/// to enforce the policy.
 pub(super) async fn start(
     meta: &MetaGroup,
     files: &FileStore,
@@ -80,7 +78,7 @@ pub(super) async fn start(
             None => meta.bootstrap().await,
         };
         match founded {
-            // What there is says so a moment later than the disk.
+            // The reported Raft status briefly lags the state on disk.
             Ok(_) | Err(MembershipError::AlreadyInitialised) => {}
             Err(source) => return Err(AloneError::Found { source }),
         }
@@ -89,7 +87,7 @@ pub(super) async fn start(
         return Err(AloneError::NotLeading);
     }
     if *meta.feature_level().borrow() < FEATURE_LEVEL_MAX {
-        // Nobody else has to know it first, and clients may come at once.
+        // There are no peers to wait for, and clients may connect immediately.
         let newest = Command::RaiseFeatureLevel { level: FEATURE_LEVEL_MAX };
         meta.propose(&newest).await.map_err(|source| AloneError::Propose { source })?;
     }

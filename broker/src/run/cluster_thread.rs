@@ -1,4 +1,4 @@
-//! The `cluster` thread: peer links, consensus and the hub on one runtime, apart from the workers.
+//! The `cluster` thread, which runs peer links, Raft and the hub separately from the workers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use broker_process::vital;
 use broker_services::totals::Totals;
 use broker_tls::TlsStore;
 
-/// What the thread needs.
+/// The thread's dependencies.
 pub(super) struct ClusterParts {
     pub(super) config: Arc<Config>,
     pub(super) identity: Identity,
-    /// What this build reports as its version, for peers that are refused.
+    /// The build version, reported to rejected peers.
     pub(super) version: &'static str,
     pub(super) directory: DataDirectory,
     pub(super) tls: Arc<TlsStore>,
@@ -36,20 +36,20 @@ pub(super) struct ClusterParts {
     pub(super) gate: GateHandle,
 }
 
-/// What the other threads may use of it.
+/// Handles to the cluster thread.
 pub(super) struct Cluster {
     pub(super) meta: MetaGroup,
     pub(super) links: Links,
     pub(super) hub: Hub,
     pub(super) totals: Totals,
     pub(super) turns: Arc<Turns>,
-    /// Where peers dial; `None`: this broker stands alone.
+    /// The peer listen address; `None` when stand-alone.
     pub(super) peer_address: Option<SocketAddr>,
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
 }
 
-/// Starts the thread and waits until consensus has read its state.
+/// Starts the thread and waits until Raft has loaded its state.
 pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
@@ -65,9 +65,9 @@ pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
 }
 
 impl Cluster {
-    /// Hands leadership over, stops consensus and closes the links; returns the thread.
+    /// Transfers leadership, stops Raft and closes the links. Returns the join handle.
     pub(super) fn stop(self) -> JoinHandle<()> {
-        // A thread that has ended by itself has stopped already.
+        // The thread may have exited already.
         let _ = self.stop.send(());
         self.thread
     }
@@ -119,7 +119,7 @@ fn run(
             }
         };
         let _ = ready.send(started);
-        // Also when the other threads are gone: then nobody needs this one.
+        // Also stop if the other threads are gone.
         let _ = stopped.await;
         meta.shutdown().await;
         links.stop();
@@ -166,7 +166,7 @@ async fn open(
         cache_bytes_max: config.sessions.durable_cache_bytes,
         feature_level_max: feature_level_max(&config),
         command_bytes_max: command_bytes_max(&config),
-        // A broker alone has the only copy; one that is to serve while it is cut off can't ask.
+        // Not when stand-alone (no other replica) or when serving during a partition.
         is_view_followed: config.cluster.is_some()
             && config.partition_policy == PartitionPolicy::Fence,
         timing: MetaTiming::default(),
@@ -191,9 +191,9 @@ async fn open(
     Ok(Started { meta, links, hub, totals, peer_address })
 }
 
-/// Consensus, with what is on the disk. A broker that stands alone sets aside what is damaged and
-/// begins anew, as nobody else can serve its clients; a member of a cluster gets its state from the
-/// others, once somebody has seen to it that it may.
+/// Starts Raft from disk. A stand-alone broker quarantines damaged state and starts empty, since no
+/// other broker can serve its clients. A cluster member recovers from its peers, but only after
+/// external intervention.
 async fn start_meta(
     config: MetaConfig,
     links: &Links,
@@ -209,7 +209,7 @@ async fn start_meta(
             tracing::error!(
                 error,
                 set_aside = %aside.display(),
-                "what is on the disk is damaged and set aside: sessions and retained messages are lost"
+                "stored state is damaged and was set aside: sessions and retained messages are lost"
             );
             MetaGroup::start(config, links.clone(), directory, clock).await
         }

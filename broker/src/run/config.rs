@@ -1,4 +1,4 @@
-//! Reads the configuration file, and turns it into what the parts want.
+//! Loads the configuration file and derives each component's settings.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,17 +25,17 @@ use broker_cluster::threads::WORKERS_MAX;
 /// A configuration and the digest of its text.
 #[derive(Debug)]
 pub struct LoadedConfig {
-    /// What it says.
+    /// The parsed configuration.
     pub config: Config,
-    /// SHA-256 of the file, lower-case hexadecimal: how the operator knows which one is in force.
+    /// SHA-256 of the file in lower-case hex; identifies the active configuration to the operator.
     pub digest: String,
-    /// What is to be told of it.
+    /// Warnings to report.
     pub warnings: Vec<String>,
-    /// The data folder, if it goes with the process.
+    /// The data directory, if it is temporary.
     pub(super) transient: Option<TransientFolder>,
-    /// The folder in which an earlier version has left this broker's data.
+    /// The directory in which an earlier version stored this broker's data.
     pub(super) earlier_data_dir: Option<PathBuf>,
-    /// The `mosquitto.db` that an empty data folder begins with.
+    /// The `mosquitto.db` to import into an empty data directory.
     pub(super) database: Option<broker_mosquitto::DatabaseFile>,
 }
 
@@ -43,27 +43,27 @@ pub struct LoadedConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The file can't be read.
-    #[error("read {}", path.display())]
+    #[error("cannot read {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
-    /// Its text is wrong.
+    /// The file is invalid.
     #[error("{}", path.display())]
     Parse {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         source: ParseError,
     },
-    /// A rule's query, a template, a target or a schema is wrong.
+    /// A rule's query, a template, a target or a schema is invalid.
     #[error("{}: {error}", path.display())]
     Rule {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         error: EntryError,
     },
     /// A sink's driver can't use its table.
@@ -73,27 +73,27 @@ pub enum LoadError {
         path: PathBuf,
         /// The sink.
         name: String,
-        /// What the driver said.
+        /// The driver's error.
         fault: broker_sinks::Fault,
     },
     /// A `mosquitto.conf` can't be used.
     #[error(transparent)]
     Mosquitto(#[from] Faults),
-    /// No folder for what need not outlive the process.
-    #[error("make the folder {} for what need not be kept", path.display())]
+    /// The temporary data directory cannot be created.
+    #[error("cannot create the temporary data directory {}", path.display())]
     TransientFolder {
-        /// Where.
+        /// The directory.
         path: PathBuf,
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
-    /// Neither kind of configuration is named.
-    #[error("name the configuration: --config FILE, or --mosquitto-conf FILE")]
+    /// No configuration file was specified.
+    #[error("specify the configuration: --config FILE, or --mosquitto-conf FILE")]
     NoFile,
 }
 
 impl LoadError {
-    /// What Mosquitto would say, as far as it has words for it.
+    /// Mosquitto's equivalent error messages, if any.
     #[must_use]
     pub fn in_mosquittos_words(&self) -> Vec<String> {
         match self {
@@ -105,10 +105,10 @@ impl LoadError {
     }
 }
 
-/// Reads and checks the file, with the overrides of the environment.
+/// Reads and validates the file, applying environment overrides.
 ///
 /// # Errors
-/// [`LoadError`]: it can't be read, or what is wrong with it.
+/// [`LoadError`] if it is unreadable or invalid.
 pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
     let text = std::fs::read_to_string(path)
         .map_err(|source| LoadError::Read { path: path.to_owned(), source })?;
@@ -129,10 +129,10 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
     })
 }
 
-/// Reads a `mosquitto.conf`, or what Mosquitto is without one.
+/// Reads a `mosquitto.conf`, or uses Mosquitto's defaults without one.
 ///
 /// # Errors
-/// [`LoadError`]: everything that is wrong with it, or can't be honoured and matters.
+/// [`LoadError`] with every invalid setting and significant unsupported setting.
 pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let place = TransientFolder::place()?;
     let mut translation = translate_mosquitto(args, &place)?;
@@ -141,7 +141,7 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let path = args.file().to_owned();
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())
         .map_err(|source| LoadError::Parse { path, source })?;
-    // A folder that the environment names has not changed.
+    // A directory set by the environment is the same in all versions.
     let earlier_data_dir =
         translation.earlier_data_dir.filter(|_| config.data_dir == translation.config.data_dir);
     let is_transient = config.data_dir == place;
@@ -158,8 +158,7 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     })
 }
 
-/// Limits and choices of the engines, from a configuration [`within`] its budget. The node is not known
-/// here.
+/// Engine settings from a configuration [`within`] its budget. The node ID is not known yet.
 pub(super) fn engine(config: &Config) -> EngineConfig {
     let share = |total: u64| total.div_ceil(u64::from(workers(config)));
     EngineConfig {
@@ -180,13 +179,13 @@ pub(super) fn engine(config: &Config) -> EngineConfig {
     }
 }
 
-/// One for each listener; empty if all have the default, so that the engine never looks.
+/// Per-listener values; empty if all are the default, so the engine skips the lookup.
 fn unless_default<T: Default + PartialEq>(all: Vec<T>) -> Arc<[T]> {
     if all.iter().all(|one| *one == T::default()) { Arc::default() } else { all.into() }
 }
 
-/// How fast the clients of each listener may publish. What all of one may together is shared out
-/// among the workers, which take its clients in turn.
+/// Publish rate limits per listener. A listener's total is divided among the workers, which share
+/// its clients evenly.
 fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
     let quotas = |publishes: u32, bytes: u64, workers: u8| Quotas {
         connections: None,
@@ -200,8 +199,7 @@ fn listener_rates(config: &Config) -> Arc<[ListenerRates]> {
     unless_default(rates.collect())
 }
 
-/// Has the limits that the configuration leaves open follow from what the process may use of memory,
-/// in bytes; `None`: nobody knows.
+/// Derives unset limits from the memory budget, in bytes (`None` if unknown).
 pub(super) fn within(mut config: Config, budget: Option<u64>) -> Config {
     for listener in &mut config.listeners {
         listener.limits = listener.limits.within(budget);
@@ -240,7 +238,7 @@ fn auto_subscription(configured: &broker_config::AutoSubscription) -> AutoSubscr
     AutoSubscription { filter: configured.filter.as_str().into(), options }
 }
 
-/// Each worker's share of what engines hold, and all that the replicated state keeps.
+/// Delayed message limits: each worker's share, and the total for the replicated state.
 fn delayed(config: &Config) -> DelayedLimits {
     let limits = config.delayed;
     if limits.messages_max == 0 {
@@ -250,15 +248,15 @@ fn delayed(config: &Config) -> DelayedLimits {
     let share = |total: u64| usize::try_from(total.div_ceil(workers)).unwrap_or(usize::MAX);
     DelayedLimits {
         messages_max: share(limits.messages_max.into()),
-        // A message that may be sent may be held.
+        // Any message that can be published must fit.
         bytes_max: share(limits.bytes_max).max(config.mqtt.packet_bytes_max as usize),
         seconds_max: limits.seconds_max,
         kept: DelayLimits { messages_max: limits.messages_max.into(), bytes_max: limits.bytes_max },
     }
 }
 
-/// Where peers are looked for; `name` is this broker's own, which needs no link. On the runtime of the
-/// links, where what watches for them runs.
+/// Sets up peer discovery, excluding this broker's `name`. Call it on the peer links' runtime,
+/// where the watchers run.
 pub(super) fn discovery(config: &Config, name: &str) -> Discovery {
     match config.cluster.as_ref().map(|cluster| &cluster.peers.discovery) {
         None => Discovery::Static { peers: Vec::new() },
@@ -278,7 +276,7 @@ pub(super) fn discovery(config: &Config, name: &str) -> Discovery {
     }
 }
 
-/// What the cluster's feature level may rise to.
+/// The cap on the cluster's feature level.
 pub(super) fn feature_level_max(config: &Config) -> u16 {
     let configured = config.cluster.as_ref().and_then(|cluster| cluster.feature_level_max);
     configured.unwrap_or(FEATURE_LEVEL_MAX).min(FEATURE_LEVEL_MAX)
@@ -305,11 +303,11 @@ pub(super) fn durable_sessions(config: &Config) -> SessionLimits {
     }
 }
 
-/// What a command has beside the packet that it carries: client identifiers, keys of groups.
+/// A command's overhead beyond its packet: client IDs and group keys.
 const COMMAND_ROOM_BYTES: usize = 1 << 20;
 
-/// Longest command of the log: the largest packet that is taken fits. Brokers of a cluster take none
-/// that a frame between them would not hold.
+/// Maximum Raft command size, which fits the largest accepted packet. In a cluster, packets must
+/// also fit in a peer frame.
 pub(super) fn command_bytes_max(config: &Config) -> usize {
     match &config.cluster {
         Some(_) => COMMAND_BYTES_MAX,

@@ -1,4 +1,4 @@
-//! `mqtt-broker console-link`: asks a running stand-alone broker for a one-time link. IO.
+//! `mqtt-broker console-link`: requests a login link from a running stand-alone broker. IO.
 
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why there is no link.
+/// A failure to obtain a login link.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     /// The configuration can't be read.
@@ -31,21 +31,21 @@ pub enum LinkError {
         "this broker is in a cluster: use `kubectl mqtt console` or `mqtt-operator ctl console`"
     )]
     InCluster,
-    /// The broker has a new data folder at each start.
+    /// The broker uses a temporary data directory.
     #[error(
-        "without persistence the broker's socket is in a temporary folder: run `console-link \
-         --socket FILE`, as its log says at the start"
+        "without persistence the broker's socket is in a temporary directory: run `console-link \
+         --socket FILE`, as logged at start-up"
     )]
     Transient,
     /// The broker does not answer.
     #[error(
-        "ask {}: the broker must run and have a console, and you must be its user or root",
+        "cannot query {}: the broker must be running with a console, and you must be its user or root",
         socket.display()
     )]
     Socket {
         /// Its socket.
         socket: PathBuf,
-        /// What went wrong.
+        /// The cause.
         source: Cause,
     },
     /// The broker serves no console.
@@ -53,7 +53,7 @@ pub enum LinkError {
     NoConsole,
 }
 
-/// The whole URL of a new link.
+/// Creates a login link and returns its URL.
 ///
 /// # Errors
 /// [`LinkError`].

@@ -1,4 +1,4 @@
-//! Starts the thread that serves `$CONTROL`, if the configuration asks for it.
+//! Starts the `$CONTROL` thread, if configured.
 
 use broker_config::{Bind, Config, Control, Listener};
 use broker_control::{About, ListenerFacts};
@@ -13,7 +13,7 @@ use broker_process::vital;
 
 type Requests = mpsc::Receiver<ControlRequest>;
 
-/// Has the workers take commands; `None`: there are to be none.
+/// Connects the workers to the command queue; `None` if `$CONTROL` is disabled.
 pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Requests> {
     config.control.as_ref()?;
     let (queue, requests) = ControlQueue::new();

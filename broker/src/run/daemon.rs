@@ -1,7 +1,7 @@
-//! `-d`: the broker goes on in the background. IO.
+//! Daemon mode (`-d`). IO.
 //!
-//! The program starts itself again in a session of its own. The first process waits until the second
-//! one listens, which says so on its standard input, a socket between the two.
+//! The binary re-executes itself in a new session. The parent waits until the child reports that it
+//! is listening, over a socket pair on the child's standard input.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -14,31 +14,31 @@ use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
 
 use super::StartError;
 
-/// Tells the second process that it is that.
+/// Marks the child process.
 const VARIABLE: &str = "DUNLIN_DAEMON";
 
-/// A process that goes on in the background, if it is one.
+/// Whether this process is the daemon.
 #[derive(Debug)]
 pub(super) struct Daemon(bool);
 
 impl Daemon {
-    /// Takes a session of its own, so that the end of a terminal is not that of the broker.
+    /// Starts a new session, so that closing the terminal does not stop the broker.
     pub(super) fn of(is_asked_for: bool) -> Self {
         let is_daemon = is_asked_for && is_second();
         if is_daemon {
-            // It fails only where the process has one already.
+            // Fails only if the process already has its own session.
             let _ = rustix::process::setsid();
         }
         Self(is_daemon)
     }
 
-    /// Lets the first process end, and the terminal go. Where standard error is a file it stays: what
-    /// is written there is kept.
+    /// Lets the parent exit and detaches from the terminal. Standard error stays open if it is a
+    /// file.
     pub(super) fn ready(&self) {
         if !self.0 {
             return;
         }
-        // Who does not wait any more need not be told.
+        // The parent may have exited.
         let _ = rustix::io::write(io::stdin(), b"1");
         let detached =
             File::options().read(true).write(true).open("/dev/null").and_then(|nothing| {
@@ -52,7 +52,7 @@ impl Daemon {
                 Ok(())
             });
         if let Err(error) = detached {
-            tracing::warn!(%error, "the daemon can't let its terminal go");
+            tracing::warn!(%error, "cannot detach the daemon from its terminal");
         }
     }
 }
@@ -62,12 +62,12 @@ fn is_file(stream: impl std::os::fd::AsFd) -> bool {
     fstat(stream).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile)
 }
 
-/// Whether this is the process that goes on.
+/// Whether this is the child process.
 pub(super) fn is_second() -> bool {
     std::env::var_os(VARIABLE).is_some()
 }
 
-/// Starts the second process and waits until it listens.
+/// Spawns the child and waits until it is listening.
 pub(super) fn start() -> Result<(), StartError> {
     let failed = |source| StartError::Daemon { source };
     let (mut ours, theirs) = UnixStream::pair().map_err(failed)?;
@@ -78,13 +78,13 @@ pub(super) fn start() -> Result<(), StartError> {
     }
     command.args(arguments).env(VARIABLE, "1").stdin(Stdio::from(OwnedFd::from(theirs)));
     let mut child = command.spawn().map_err(failed)?;
-    // It holds the other end, whose closing is to be seen here.
+    // `command` holds the child's end, which would prevent EOF.
     drop(command);
     match ours.read(&mut [0]) {
         Ok(1) => Ok(()),
         Ok(_) | Err(_) => {
             let status = child.wait().map_err(failed)?;
-            Err(failed(io::Error::other(format!("it has ended, having said why: {status}"))))
+            Err(failed(io::Error::other(format!("it exited during start-up: {status}"))))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Why the broker does not start, or goes on no more.
+//! Fatal start-up and runtime errors.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,26 +11,26 @@ use broker_cluster::storage::DataDirectoryError;
 use broker_services::login::LoginError;
 use broker_tls::TlsError;
 
-/// Why the broker did not start.
+/// A start-up failure.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
     /// The configuration can't be used.
-    #[error("load the configuration")]
+    #[error("cannot load the configuration")]
     Config {
-        /// Why.
+        /// The cause.
         source: LoadError,
     },
-    /// A source of identity can't be used.
+    /// An identity provider cannot be used.
     #[error(transparent)]
     Login(#[from] LoginError),
     /// A member of a cluster has no name.
-    #[error("say which broker of the cluster this is: --name NAME, for example fleet-0")]
+    #[error("a cluster member needs a name: --name NAME, for example fleet-0")]
     NoName,
-    /// A broker that stands alone can't begin.
-    #[error("stand alone")]
+    /// Stand-alone start-up failed.
+    #[error("cannot start in stand-alone mode")]
     Alone {
-        /// Why.
+        /// The cause.
         source: AloneError,
     },
     /// The paths of the peer files need an ordinal.
@@ -43,14 +43,14 @@ pub enum StartError {
         name: String,
     },
     /// The data directory can't be used.
-    #[error("open the data directory")]
+    #[error("cannot open the data directory")]
     DataDirectory {
-        /// Why.
+        /// The cause.
         source: DataDirectoryError,
     },
-    /// The data directory is not that of the user that the broker becomes.
+    /// The data directory does not belong to the configured user.
     #[error(
-        "open the data directory as the user {user}: make it that user's, as with chown -R {user} {}",
+        "cannot open the data directory as the user {user}: change its owner with chown -R {user} {}",
         path.display()
     )]
     NotTheUsers {
@@ -58,115 +58,115 @@ pub enum StartError {
         user: String,
         /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: DataDirectoryError,
     },
     /// The data directory is not this broker's.
-    #[error("take up the identity of the data directory")]
+    #[error("cannot use the identity of the data directory")]
     Identity {
-        /// Why.
+        /// The cause.
         source: IdentityError,
     },
     /// The TLS files can't be used.
-    #[error("load TLS files")]
+    #[error("cannot load TLS files")]
     Tls {
-        /// Why.
+        /// The cause.
         source: TlsError,
     },
-    /// A file of enrolment can't be used.
-    #[error("load the files of [enrolment]")]
+    /// An enrolment file cannot be used.
+    #[error("cannot load the files of [enrolment]")]
     Enrolment {
-        /// Why.
+        /// The cause.
         source: broker_services::enrolment::EnrolmentFileError,
     },
-    /// A listener's port can't be had.
-    #[error("open a listener")]
+    /// A listener's port cannot be bound.
+    #[error("cannot open a listener")]
     Listener {
-        /// Which, and why.
+        /// The cause.
         source: BindError,
     },
-    /// Another port can't be had.
-    #[error("{what}: bind {address}")]
+    /// Another port cannot be bound.
+    #[error("{what}: cannot bind {address}")]
     Bind {
         /// The key in the configuration.
         what: &'static str,
         /// The address.
         address: SocketAddr,
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
-    /// The meta group can't start.
-    #[error("start consensus in {}", path.display())]
+    /// The Raft group cannot start.
+    #[error("cannot start consensus in {}", path.display())]
     Meta {
         /// The data directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: MetaError,
     },
-    /// The system gives no thread, or the thread no runtime.
-    #[error("start the thread {name:?}")]
+    /// A thread or its runtime cannot be created.
+    #[error("cannot start the thread {name:?}")]
     Thread {
         /// The thread.
         name: &'static str,
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
     /// A thread ended before it was ready.
-    #[error("the thread {name:?} ended while it was starting")]
+    #[error("the thread {name:?} exited during start-up")]
     Ended {
         /// The thread.
         name: &'static str,
     },
-    /// The broker can't become the user that it is to be.
-    #[error("give up the rights of the superuser")]
+    /// Root privileges cannot be dropped.
+    #[error("cannot drop root privileges")]
     Rights {
-        /// Why.
+        /// The cause.
         #[from]
         source: RightsError,
     },
-    /// The process that is to go on in the background has not come to listen.
-    #[error("start the daemon")]
+    /// The daemon failed before it started listening.
+    #[error("cannot start the daemon")]
     Daemon {
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// Signals can't be taken over.
-    #[error("listen to signals")]
+    /// Signal handlers cannot be installed.
+    #[error("cannot install signal handlers")]
     Signals {
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
 }
 
-/// Why a broker that ran has ended, other than by a signal.
+/// The reason the broker exited, other than a signal.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
     /// It did not start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// Consensus has stopped: the disk failed, or there is a bug. Nothing can be kept any more.
+    /// Raft stopped because of a disk failure or a bug. Nothing more can be persisted.
     #[error("consensus has stopped: {reason}")]
     Consensus {
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// A queued message can't be read back from the disk. Another start finds it in log and snapshot.
+    /// A queued message is unreadable. A restart recovers it from the Raft log and snapshot.
     #[error(
-        "{reason}: the file that it was moved to is damaged. Start this broker again: it reads its \
-         messages anew; if this comes again, the disk is failing"
+        "{reason}: its segment file is damaged. Restart this broker to reload its messages; if the \
+         error recurs, the disk is failing"
     )]
     MessageLost {
-        /// What the disk said.
+        /// The read error.
         reason: String,
     },
-    /// A listener, the admin API or the watch over TLS files has ended by itself.
-    #[error("a task of the main thread has ended")]
+    /// A listener, the admin API or the TLS file watcher exited unexpectedly.
+    #[error("a main thread task exited unexpectedly")]
     Task,
-    /// A worker, or another part that clients need, has ended by itself.
-    #[error("clients can't be served any more: {reason}")]
+    /// A worker or another essential component exited unexpectedly.
+    #[error("cannot continue serving clients: {reason}")]
     Worker {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }

@@ -1,7 +1,7 @@
-//! The policy files of a running stand-alone broker. HUP, `$CONTROL` and the admin API take turns at
-//! them. IO.
+//! Serialises access to a stand-alone broker's policy files by HUP, `$CONTROL` and the admin API.
+//! IO.
 //!
-//! The file is the truth: a command's change is written first and enforced afterwards.
+//! The file is the source of truth: a change is written before it is enforced.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -36,9 +36,9 @@ struct InForce {
     files: PolicyFiles,
     /// The documents that commands have used. The enforced records agree with each one.
     documents: BTreeMap<PathBuf, Document>,
-    /// The document as the admin API has read it for a list. It need not be in force.
+    /// The document as last read by the admin API. It may not be applied.
     viewed: Option<Document>,
-    /// Whether the records of the start are in force. They would undo an earlier edit.
+    /// Whether the initial records are applied. They would overwrite any earlier edit.
     is_started: bool,
 }
 
@@ -49,7 +49,7 @@ impl FileStore {
         Self { records: Records::new(meta.clone()), integrations, state }
     }
 
-    /// Puts the records into force that the files had at the start. The bridges begin with `queues`.
+    /// Applies the records read at start-up, and seeds the bridges with `queues`.
     pub(super) async fn start(
         &self,
         records: &RecordSet,
@@ -65,8 +65,8 @@ impl FileStore {
         problem.map_or(Ok(()), |reason| Err(AloneError::Streams { reason }))
     }
 
-    /// Reads the files again, or other files in their place, and says whether they are in force.
-    /// Faults are logged, and the old policy stays.
+    /// Reloads the files, or loads `other` instead, and returns whether they were applied. Errors
+    /// are logged and leave the old policy active.
     pub(super) async fn reload(&self, other: Option<PolicyFiles>) -> bool {
         let mut state = self.state.lock().await;
         state.documents.clear();
@@ -84,17 +84,17 @@ impl FileStore {
             Ok(records) => records,
             Err(faults) => {
                 for fault in faults.0 {
-                    tracing::error!(error = %fault, "policy files are refused, the old policy stays");
+                    tracing::error!(error = %fault, "policy files rejected; keeping the old policy");
                 }
                 return false;
             }
         };
         if let Err(error) = self.enforce(files, &files.actor(), &records).await {
             let error = Chain(&error).to_string();
-            tracing::error!(error, "policy files are not in force, the old policy stays");
+            tracing::error!(error, "cannot apply policy files; keeping the old policy");
             return false;
         }
-        tracing::info!(revision = records.revision().short(), "policy files are in force");
+        tracing::info!(revision = records.revision().short(), "policy files applied");
         true
     }
 
@@ -114,8 +114,8 @@ impl FileStore {
         self.enforced(serial).await
     }
 
-    /// Lets the files take the names of records that the console has made. Refusing the files would hold
-    /// back all their other changes, and a broker that does not start has no console to resolve it.
+    /// Lets file records replace console records of the same name. Rejecting the files would block
+    /// their other changes, and a broker that cannot start has no console to resolve the conflict.
     async fn displace(
         &self,
         actor: &Actor,
@@ -136,8 +136,8 @@ impl FileStore {
         self.records.enforced(serial).await.is_empty().then_some(()).ok_or(AloneError::NotEnforced)
     }
 
-    /// Takes a document out of the state. An edit by hand is put into force first, so that no
-    /// command overwrites it.
+    /// Takes a document out of the state, first applying any manual edit so that no command
+    /// overwrites it.
     async fn take(&self, state: &mut InForce, path: &Path) -> Result<Document, Failure> {
         if let Some(document) = state.documents.remove(path).filter(Document::is_current) {
             return Ok(document);
@@ -146,7 +146,7 @@ impl FileStore {
         let document = Document::read(path).map_err(unusable)?;
         match self.read_again(&state.files).await {
             true => Ok(document),
-            false => Err(unusable("a policy file is refused; see the broker's log".to_owned())),
+            false => Err(unusable("a policy file is invalid; see the broker's log".to_owned())),
         }
     }
 
@@ -167,7 +167,7 @@ impl FileStore {
         let is_joined = files.has_files_beside(path);
         let read = || {
             let read = files.read_with(&mut Vec::new());
-            read.map_err(|faults| Failure::Store(format!("A policy file is refused: {faults}")))
+            read.map_err(|faults| Failure::Store(format!("A policy file is invalid: {faults}")))
         };
         // A change that could not be enforced is not written.
         is_joined.then(read).transpose()?;
@@ -209,7 +209,7 @@ impl Store for FileStore {
             return Err(Failure::NotAuthorized);
         }
         if user.realm.is_some() {
-            // A document knows no realms.
+            // Documents have no realms.
             sender.username = user.name;
         }
         let (before, reserved) = (document.policy.clone(), &state.files.reserved_prefixes());
@@ -222,7 +222,7 @@ impl Store for FileStore {
 }
 
 impl RightsFiles for FileStore {
-    /// It puts nothing into force, also not an edit by hand that it reads.
+    /// Applies nothing, not even a manual edit that it reads.
     fn terms(&self) -> FileTerms {
         let mut state = self.state.blocking_lock();
         let InForce { files, documents, viewed, .. } = &mut *state;

@@ -1,16 +1,16 @@
-//! The process's limit of open files, which is also its limit of connections. IO: two calls.
+//! The process's open file limit, which also limits connections. IO: two system calls.
 
 use broker_cluster::threads::AdmissionLimits;
 use broker_config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Files beside clients' sockets: log, snapshots, peers, admin API, runtimes.
+/// Descriptors reserved for the Raft log, snapshots, peers, admin API and runtimes.
 const FILES_RESERVED: u64 = 512;
-/// The most that a listener's limit can be set to: it stands for none.
+/// The highest listener limit, treated as unlimited.
 const CONNECTIONS_UNLIMITED: u32 = 10_000_000;
 
-/// Raises the limit as far as the system lets this process, and says so where the listeners allow
-/// more connections than that. Gives the limit; `None`: there is none.
+/// Raises the soft limit to the hard limit, and warns if the listeners allow more connections.
+/// Returns the limit; `None` if unlimited.
 pub(super) fn raise_open_files(config: &Config) -> Option<u64> {
     let limits = getrlimit(Resource::Nofile);
     let allowed = match limits.maximum {
@@ -18,30 +18,29 @@ pub(super) fn raise_open_files(config: &Config) -> Option<u64> {
         maximum => match setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
             Ok(()) => maximum,
             Err(error) => {
-                tracing::warn!(%error, "the limit of open files can't be raised");
+                tracing::warn!(%error, "cannot raise the open file limit");
                 limits.current
             }
         },
     };
-    // Where a listener has no limit, that of the system is meant.
+    // An unlimited listener implicitly uses the system limit.
     let asked = config.listeners.iter().map(|l| l.limits.connections);
     let asked = asked.filter(|count| *count < CONNECTIONS_UNLIMITED);
     let wanted: u64 = FILES_RESERVED + asked.map(u64::from).sum::<u64>();
     // `None`: there is no limit.
-    tracing::info!(open_files = allowed, "limit of open files");
+    tracing::info!(open_files = allowed, "open file limit");
     if let Some(allowed) = allowed.filter(|allowed| *allowed < wanted) {
         tracing::info!(
             allowed,
             wanted,
-            "the system's limit of open files is below what the listeners allow: raise it, or \
-             lower their connection limits"
+            "the open file limit is below the listeners' connection limits: raise it, or lower them"
         );
     }
     allowed
 }
 
-/// Most connections: as configured (0: without number), and never more than there are files for, so
-/// that a client is told why rather than not accepted.
+/// Connection limits as configured (0: unlimited), capped by the open file limit so that excess
+/// clients receive a reason instead of a failed accept.
 pub(super) fn admission(config: &Config, open_files: Option<u64>) -> AdmissionLimits {
     let configured = |count: u32| if count == 0 { u32::MAX } else { count };
     let files = open_files.map_or(u64::MAX, |files| files.saturating_sub(FILES_RESERVED).max(1));

@@ -1,6 +1,5 @@
-//! How much memory the process uses, and what it may: read from the system. A task looks at it again
-//! and again, the more often the less is free, and tells acceptors and workers when memory becomes
-//! scarce. IO.
+//! Memory monitor. Polls usage against the budget, more often as free memory shrinks, and reports
+//! memory pressure to acceptors and workers. IO.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,17 +14,16 @@ use tokio::time::sleep;
 use broker_cluster::storage::SpillStats;
 use broker_cluster::threads::{Admission, MemoryCounters, ToWorker, WorkerHandle};
 
-/// Between two looks when half of the budget is used, and so the shortest time between any two.
+/// Minimum poll interval, used from half of the budget.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Longest time between two looks.
+/// Maximum poll interval.
 const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
-/// Bytes that a worker takes in a millisecond at most.
+/// Upper bound on a worker's ingest rate.
 const WORKER_BYTES_PER_MILLI: u64 = 1_000_000;
 
-/// What the process may use, in bytes: as configured (0: a share of what the system lets it have).
-/// `None`: neither is known.
+/// The memory budget in bytes: as configured (0: a share of the system limit), if known.
 pub(super) fn budget(configured: u64) -> Option<u64> {
     match configured {
         0 => system_limit().map(|bytes| bytes / 100 * BUDGET_PERCENT),
@@ -33,11 +31,11 @@ pub(super) fn budget(configured: u64) -> Option<u64> {
     }
 }
 
-/// The least of the machine's memory and the limits of its control group.
+/// The lowest of physical memory and the cgroup limits.
 fn system_limit() -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).ok();
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| kibibytes(&text, "MemTotal:"));
-    // The group of this process, and as a container sees its own.
+    // This process's cgroup, and the root cgroup as seen in a container.
     let own = read(Path::new("/proc/self/cgroup"));
     let own =
         own.as_deref().and_then(|text| text.lines().find_map(|line| line.strip_prefix("0::")));
@@ -50,35 +48,34 @@ fn system_limit() -> Option<u64> {
     groups.chain(machine).min()
 }
 
-/// What the process has in memory, in bytes. `statm` costs the system a tenth of what `status` does.
+/// Resident set size in bytes. Reading `statm` costs a tenth of reading `status`.
 fn resident() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages = text.split_whitespace().nth(1)?.parse::<u64>().ok()?;
     Some(pages.saturating_mul(rustix::param::page_size() as u64))
 }
 
-/// How long the process can't have passed half of its budget, which is below each mark: nobody needs
-/// to look before.
+/// The shortest time in which usage could reach half the budget, which is below every threshold.
 fn pause(budget: u64, used: u64, workers: usize) -> Duration {
     let per_milli = WORKER_BYTES_PER_MILLI * (workers as u64).max(1);
     let free = (budget / 2).saturating_sub(used);
     Duration::from_millis(free / per_milli).clamp(LOOK_INTERVAL, LOOK_INTERVAL_MAX)
 }
 
-/// The number behind a word, in bytes; the system writes it in KiB.
+/// Parses the KiB value after `word` into bytes.
 fn kibibytes(text: &str, word: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(word))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()?.saturating_mul(1024))
 }
 
-/// What the replicated state holds of memory.
+/// Memory held by the replicated state.
 pub(super) struct HeldMemory {
     pub(super) retained: Arc<RetainedStore>,
     pub(super) state: Arc<ReplicatedState>,
     pub(super) spill: Arc<SpillStats>,
 }
 
-/// Watches over the budget for as long as it is polled.
+/// Monitors memory usage until dropped.
 pub(super) async fn watch(
     bytes: u64,
     workers: Arc<[WorkerHandle]>,
@@ -104,7 +101,7 @@ pub(super) async fn watch(
             counters.set_pressure(pressure);
             admission.set_pressure(pressure);
         }
-        // The workers look at their buffers at the same time.
+        // The workers measure their buffers at the same time.
         if pressure != before || wants_held {
             tell(&workers, pressure, before).await;
         }
@@ -112,8 +109,8 @@ pub(super) async fn watch(
     }
 }
 
-/// What the broker knows that it holds, and how much of it for publishers who are held back, in bytes.
-/// Buffers count as of the last look.
+/// Accounted memory in bytes, and the part held for paused publishers. Buffer sizes are from the
+/// last poll.
 fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     let (mut of_workers, mut pressed) = (0, 0);
     for engine in workers.iter().map(|worker| worker.counters.read().engine) {
@@ -124,7 +121,7 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
     let durable = kept.state.totals();
     let (messages, bytes) = kept.state.feeds().totals();
     let (chunks, stream_bytes) = kept.state.streams().totals();
-    // A chunk's place in its stream costs as much as those of ten queued messages.
+    // A chunk's index entry is as large as those of ten queued messages.
     let (messages, bytes) = (messages + 10 * chunks, bytes + stream_bytes);
     let queued = kept.spill.memory_bytes(durable.messages + messages, durable.bytes + bytes);
     let replicated = kept.retained.totals().bytes + queued + durable.delayed_bytes;
@@ -133,15 +130,19 @@ fn held(workers: &[WorkerHandle], kept: &HeldMemory) -> (u64, u64) {
 
 fn report(before: Pressure, pressure: Pressure, used: u64, budget: u64) {
     match pressure {
-        Pressure::None => tracing::info!(used, budget, "memory is not scarce any more"),
+        Pressure::None => tracing::info!(used, budget, "memory pressure has cleared"),
         Pressure::Slow if before == Pressure::Refuse => {
-            tracing::warn!(used, budget, "memory is less scarce: new clients come in again");
+            tracing::warn!(used, budget, "memory pressure has eased: accepting new clients again");
         }
         Pressure::Slow => {
-            tracing::warn!(used, budget, "memory is scarce: the heaviest publishers are not read");
+            tracing::warn!(
+                used,
+                budget,
+                "memory pressure is high: pausing the heaviest publishers"
+            );
         }
         Pressure::Refuse => {
-            tracing::warn!(used, budget, "memory is very scarce: new clients are refused");
+            tracing::warn!(used, budget, "memory pressure is critical: new clients are refused");
         }
     }
 }
@@ -150,10 +151,10 @@ async fn tell(workers: &[WorkerHandle], pressure: Pressure, before: Pressure) {
     for worker in workers {
         let message = ToWorker::Pressure(pressure);
         if pressure == before {
-            // One interval more; a worker with a full queue has enough to do.
+            // Skip a worker with a full queue until the next interval.
             let _ = worker.inbox.try_send(message);
         } else {
-            // One that has ended is not told.
+            // The worker may have exited.
             let _ = worker.inbox.send(message).await;
         }
     }

@@ -1,5 +1,5 @@
-//! The small files of a data directory, as a broker that stands alone opens them: what is damaged is
-//! set aside where it is known what it was, or where nobody else relies on it. IO.
+//! Repairs a stand-alone broker's metadata files. A damaged file is quarantined if it can be
+//! reconstructed or nothing else depends on it. IO.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -10,7 +10,7 @@ use broker_cluster::node_identity::{FILE_NAME, Identity};
 use broker_cluster::storage::DataDirectory;
 use broker_process::telemetry::Chain;
 
-/// Who the directory is, and whether its count of starts can be gone on with.
+/// Loads the directory's identity and checks its start counter.
 pub(super) fn open(directory: &DataDirectory, name: &str) -> Result<Identity, StartError> {
     let identity = match Identity::open_alone(directory, name) {
         Err(error) if error.is_damage() => {
@@ -19,19 +19,19 @@ pub(super) fn open(directory: &DataDirectory, name: &str) -> Result<Identity, St
         }
         identity => identity.map_err(|source| StartError::Identity { source })?,
     };
-    // Seconds of the clock are far above any count of starts, and rise with it.
+    // Unix seconds exceed any start count, and also increase.
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let aside = directory.mend_starts(seconds);
     let aside = aside.map_err(|source| StartError::DataDirectory { source })?;
     if let Some(aside) = aside {
         let set_aside = aside.display();
-        tracing::error!(%set_aside, "the count of starts is damaged and set aside: nothing is lost");
+        tracing::error!(%set_aside, "the start counter is damaged and was set aside: nothing is lost");
     }
     Ok(identity)
 }
 
-/// The log says which node the directory is. Where it does not, it could not be read on: then log
-/// and snapshots are set aside, too.
+/// Recovers the node ID from the Raft log. Failing that, the log is unusable and is quarantined
+/// with the snapshots.
 fn restore_identity(
     directory: &DataDirectory,
     name: &str,
@@ -42,16 +42,17 @@ fn restore_identity(
     let node_id = node_of_log(directory);
     let set_aside = aside.display();
     if node_id.is_some() {
-        tracing::error!(error, %set_aside, "the identity is damaged, set aside and made anew from the log: nothing is lost");
+        tracing::error!(error, %set_aside, "the identity is damaged; set aside and rebuilt from the Raft log: nothing is lost");
     } else if is_empty(&directory.log_path()) && is_empty(&directory.snapshots_path()) {
-        tracing::error!(error, %set_aside, "the identity is damaged and set aside: nothing is lost, as nothing was kept");
+        tracing::error!(error, %set_aside, "the identity is damaged and was set aside: nothing is lost, as no data was stored");
     } else {
         let state = directory.set_aside().map_err(failed)?;
         tracing::error!(
             error,
             %set_aside,
             state = %state.display(),
-            "the identity and the log are damaged and set aside: sessions and retained messages are lost"
+            "the identity and the Raft log are damaged and were set aside: sessions and retained \
+             messages are lost"
         );
     }
     Identity::restore_alone(directory, node_id, name)

@@ -1,11 +1,10 @@
-//! Puts the broker together, watches over it, and takes it apart again.
+//! Broker start-up, supervision and shutdown.
 //!
-//! Order of the start: configuration, log, data directory and its identity, certificates, the ports of
-//! the listeners; here the superuser's rights end, where another user is named; cluster thread (log,
-//! consensus, links, hub), workers, admin API. The listeners accept once the hub opens the gate: when
-//! this node is a member that has caught up and every worker enforces the policy. A broker that stands
-//! alone has no admin port: it founds its cluster of one and puts the policy of its files into force
-//! before it lets the listeners look at the gate.
+//! Start-up order: configuration, logging, data directory and identity, certificates, listener
+//! ports, dropping root privileges (if configured), cluster thread (Raft log, consensus, links,
+//! hub), workers, admin API. Listeners accept once the hub opens the gate: when this node is a
+//! caught-up member and every worker enforces the policy. A stand-alone broker has no admin port;
+//! it bootstraps a single-node cluster and applies its policy files before starting the listeners.
 
 mod admin;
 mod alone;
@@ -80,16 +79,16 @@ pub use rights::RightsError;
 pub use scram_line::{ScramLineError, scram_line};
 pub use stop::STOP_TIMEOUT;
 
-/// Runs a broker until a signal stops it. `version` is what it reports of itself.
+/// Runs a broker until a signal stops it. `version` is the version that it reports.
 ///
 /// # Errors
-/// [`RunError`]: why it did not start, or what it can't go on without.
+/// [`RunError`] if start-up or an essential component fails.
 pub fn run(args: &RunArgs, version: &'static str) -> Result<(), RunError> {
     run_with_clients(args, version, None)
 }
 
-/// Runs a broker as [`run`] does. With `clients`, its first listener also takes clients in memory, and
-/// the limit of open files doesn't limit connections.
+/// Like [`run`]. With `clients`, the first listener also accepts in-memory clients, and the open
+/// file limit does not cap connections.
 ///
 /// # Errors
 /// As for [`run`].
@@ -115,17 +114,17 @@ pub fn run_with_clients(
     let is_printed = loaded.config.log.stderr;
     let result = run_loaded(loaded, args, version, &rights, daemon, clients);
     if let (Err(error @ RunError::Start(_)), false) = (&result, is_printed) {
-        // Who reads the log does not see what is printed.
-        tracing::error!(error = %Chain(error), "the broker does not start");
+        // The log destination may differ from standard error.
+        tracing::error!(error = %Chain(error), "the broker cannot start");
     }
     drop(transient);
     result
 }
 
-/// Reads the configuration, and says what it would not do, without starting anything.
+/// Validates the configuration and returns its warnings, without starting the broker.
 ///
 /// # Errors
-/// [`StartError`]: what is wrong with it, or with the files that say who may connect.
+/// [`StartError`] if the configuration or a policy file is invalid.
 pub fn test(args: &RunArgs) -> Result<Vec<String>, StartError> {
     let loaded = load_for(args).map_err(|source| StartError::Config { source })?;
     let files = PolicyFiles::of(&loaded.config);
@@ -168,7 +167,7 @@ fn run_loaded(
         let prepared = tokio::select! {
             prepared = Box::pin(prepare(loaded, name, version, rights, clients)) => prepared?,
             () = signals.stop() => {
-                tracing::info!("stopped before the start");
+                tracing::info!("stopped during start-up");
                 return Ok(());
             }
         };
@@ -178,23 +177,23 @@ fn run_loaded(
     result
 }
 
-/// Name of a broker that stands alone and is given none.
+/// Default name of a stand-alone broker.
 const ALONE_NAME: &str = "alone";
 
-/// A broker whose threads run.
+/// A running broker.
 struct Broker {
     tls: Arc<TlsStore>,
     cluster: Cluster,
     workers: Workers,
     kinds: Kinds,
-    /// Where the policy comes from, if not from an operator.
+    /// The policy files of a stand-alone broker.
     policy: Option<FileStore>,
-    /// Whether anything outlives the process.
+    /// Whether persistence is enabled.
     keeps: bool,
-    /// Lets new clients in, or makes them wait.
+    /// Admission control for new connections.
     admission: Arc<Admission>,
     http_api: Arc<HttpApi>,
-    /// Acceptors, the admin API and the watch over TLS files.
+    /// Acceptors, the admin API and the TLS file watcher.
     tasks: JoinSet<()>,
 }
 
@@ -208,7 +207,7 @@ async fn serve(
 ) -> Result<(), RunError> {
     let (pid_path, pid_file) = (prepared.config.pid_file.clone(), prepared.pid_file.take());
     let (mut broker, mut listening) = start(prepared).await?;
-    // Until the end.
+    // Held until shutdown.
     let mut pid_file = pid_file.or_else(|| match rights.user() {
         Some(_) => None,
         None => PidFile::open(pid_path?, rights),
@@ -219,7 +218,7 @@ async fn serve(
     let mut is_listening = false;
     let result = loop {
         tokio::select! {
-            // It never holds anything: it closes once every listener listens.
+            // Carries no messages: it closes once every listener is listening.
             _ = listening.recv(), if !is_listening => {
                 is_listening = true;
                 systemd.ready();
@@ -247,7 +246,7 @@ async fn serve(
         }
     };
     if let Err(error) = &result {
-        tracing::error!(error = %Chain(error), "the broker can't go on");
+        tracing::error!(error = %Chain(error), "the broker cannot continue");
     }
     systemd.stopping();
     stop::stop(broker).await;
@@ -260,8 +259,8 @@ fn enrol(broker: &mut Broker, endpoint: Endpoint, gate: &Gate) -> Result<(), Sta
     started.map(drop).map_err(|source| StartError::Thread { name: "enrolment", source })
 }
 
-/// Starts the threads. The receiver closes once every listener listens; in a cluster at once, since it
-/// is for others to say when.
+/// Starts the threads. The receiver closes once all listeners are open, or immediately in a
+/// cluster, where that depends on other nodes.
 async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), StartError> {
     let started = Instant::now();
     let clock = Clock::start();
@@ -341,7 +340,7 @@ fn tell_started(broker: &Broker, admin: admin::Addresses, started: Instant) {
     );
 }
 
-/// What is told of this broker.
+/// The details that this broker reports about itself.
 struct Facts {
     version: &'static str,
     identity: Identity,
@@ -361,7 +360,7 @@ impl Facts {
     }
 }
 
-/// Lets clients in. The receiver closes once all listen, or at once where nobody waits for that.
+/// Starts the acceptors. The receiver closes once all listen, or immediately if not awaited.
 fn accept_clients(
     broker: &mut Broker,
     listeners: Vec<(BoundListener, Vec<BoundListener>)>,
@@ -390,11 +389,11 @@ fn accept_clients(
     listening
 }
 
-/// What is watched over of the whole process: connections, open files, memory.
+/// Process-wide resource monitoring: connections, open files and memory.
 struct Watch {
     admission: Arc<Admission>,
     counters: Arc<MemoryCounters>,
-    /// What the process may use of memory, in bytes; `None`: nobody knows.
+    /// The memory budget in bytes, if known.
     budget: Option<u64>,
 }
 
@@ -411,8 +410,8 @@ impl Watch {
     fn start(&self, broker: &mut Broker) {
         let Some(budget) = self.budget else {
             return tracing::warn!(
-                "neither the system nor limits.memory_bytes_max says how much memory there is: it \
-                 is not watched over"
+                "cannot determine the memory limit, so memory is not monitored: set \
+                 limits.memory_bytes_max"
             );
         };
         let (admission, counters) = (Arc::clone(&self.admission), Arc::clone(&self.counters));

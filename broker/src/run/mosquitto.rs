@@ -1,4 +1,4 @@
-//! Mosquitto's files, read from the disk. IO.
+//! Loads Mosquitto configuration files from disk. IO.
 
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -11,32 +11,32 @@ use super::{LoadError, earlier_data};
 use crate::args::MosquittoArgs;
 use broker_process::text_file::read_text;
 
-/// A folder that goes with the process: for a broker that keeps nothing.
+/// A temporary data directory for a broker without persistence, removed on exit.
 #[derive(Debug)]
 pub(super) struct TransientFolder(PathBuf);
 
 impl TransientFolder {
-    /// Where one would be that nobody else has.
+    /// Generates a unique path.
     pub(super) fn place() -> Result<PathBuf, LoadError> {
         let path = std::env::temp_dir();
         let mut random = [0; 8];
         match SystemRandom::new().fill(&mut random) {
             Ok(()) => Ok(path.join(format!("dunlin-{:016x}", u64::from_be_bytes(random)))),
             Err(_) => {
-                let source = std::io::Error::other("the system gives no random numbers");
+                let source = std::io::Error::other("cannot generate random bytes");
                 Err(LoadError::TransientFolder { path, source })
             }
         }
     }
 
-    /// Whether [`Self::place`] has made up this path.
+    /// Whether [`Self::place`] generated this path.
     pub(super) fn is_at(path: &Path) -> bool {
         let name = path.strip_prefix(std::env::temp_dir()).ok().and_then(Path::to_str);
         let random = name.and_then(|name| name.strip_prefix("dunlin-")).unwrap_or_default();
         random.len() == 16 && u64::from_str_radix(random, 16).is_ok()
     }
 
-    /// Makes it, for this user alone.
+    /// Creates the directory, accessible only to the current user.
     pub(super) fn create(path: PathBuf) -> Result<Self, LoadError> {
         match std::fs::DirBuilder::new().mode(0o700).create(&path) {
             Ok(()) => Ok(Self(path)),
@@ -52,24 +52,24 @@ impl TransientFolder {
 impl Drop for TransientFolder {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a transient folder can't be removed");
+            tracing::warn!(path = %self.0.display(), %error, "cannot remove a temporary directory");
         }
     }
 }
 
-/// What `import-mosquitto` prints.
+/// The output of `import-mosquitto`.
 #[derive(Debug)]
 pub struct Imported {
     /// `broker.toml`.
     pub text: String,
-    /// What will differ, a line each.
+    /// Differences in behaviour, one per line.
     pub warnings: Vec<String>,
 }
 
-/// Says a `mosquitto.conf` in the broker's own words.
+/// Converts a `mosquitto.conf` to `broker.toml`.
 ///
 /// # Errors
-/// [`LoadError::Mosquitto`]: everything that is wrong with it, or can't be honoured and matters.
+/// [`LoadError::Mosquitto`] with every invalid setting and significant unsupported setting.
 pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
     let args = MosquittoArgs { conf: Some(conf.to_owned()), ..MosquittoArgs::default() };
     let folder = Path::new("dunlin");
@@ -77,8 +77,8 @@ pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
     let mut warnings: Vec<String> = translation.warnings.iter().map(ToString::to_string).collect();
     if translation.config.data_dir == folder {
         warnings.push(
-            "data_dir: without persistence and persistence_location it is a folder beside you; \
-             choose another"
+            "data_dir: without persistence and persistence_location it is relative to the working \
+             directory; choose another"
                 .to_owned(),
         );
     }
@@ -88,7 +88,7 @@ pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
     Ok(Imported { text: translation.config.render(), warnings })
 }
 
-/// Translates the files. The result names an earlier data folder only if this broker inherits it.
+/// Translates the files. The result has a legacy data directory only if this broker adopts it.
 pub(super) fn translate_mosquitto(
     args: &MosquittoArgs,
     transient_dir: &Path,
@@ -107,7 +107,7 @@ pub(super) fn translate_mosquitto(
     Ok(translation)
 }
 
-/// The machine's files and names.
+/// The host's file system and name resolver.
 struct Disk;
 
 impl Source for Disk {

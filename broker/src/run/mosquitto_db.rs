@@ -1,4 +1,4 @@
-//! A broker in Mosquitto's place begins with the content of its database. IO.
+//! Imports `mosquitto.db` as a stand-alone broker's initial state. IO.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -12,22 +12,22 @@ use broker_policy::RecordSet;
 use broker_cluster::meta::CheckedState;
 use broker_cluster::threads::Clock;
 
-/// What a broker begins with.
+/// The imported state.
 pub(super) struct FirstState {
     pub(super) state: CheckedState,
-    /// The waiting messages, by the bridge's name.
+    /// Queued messages, by bridge name.
     pub(super) bridge_queues: BTreeMap<String, Vec<Message>>,
 }
 
-/// The state to found the cluster of one from. `None` without a usable file: the broker then starts
-/// empty. The file is never changed.
+/// Reads the state to bootstrap from. Without a usable file, returns `None` and the broker starts
+/// empty. The file is never modified.
 pub(super) fn first_state(file: &DatabaseFile, policy: &RecordSet) -> Option<FirstState> {
     read(file, policy).unwrap_or_else(|error| {
         tracing::error!(
             path = %file.path.display(),
             %error,
-            "the broker starts without Mosquitto's retained messages and sessions; to try again, stop it \
-             and remove its data folder"
+            "the broker starts without Mosquitto's retained messages and sessions; to retry, stop \
+             it and remove its data directory"
         );
         None
     })
@@ -50,11 +50,11 @@ fn read(file: &DatabaseFile, policy: &RecordSet) -> anyhow::Result<Option<FirstS
     }
     let (retained, sessions) = (database.state.retained.len(), database.state.sessions.len());
     if !database.names_users && sessions > 0 {
-        tracing::warn!(%path, "this old file names no users: only anonymous clients keep their sessions");
+        tracing::warn!(%path, "this old file has no usernames: only anonymous clients keep their sessions");
     }
     let mut content = Vec::new();
     StateSnapshot::from_plain(policy.clone().into(), &database.state).write(&mut content)?;
     let state = CheckedState::check(1, 1, content.into())?;
-    tracing::info!(%path, retained, sessions, "Mosquitto's data is taken over");
+    tracing::info!(%path, retained, sessions, "imported Mosquitto's data");
     Ok(Some(FirstState { state, bridge_queues: database.bridge_queues }))
 }

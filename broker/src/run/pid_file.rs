@@ -1,4 +1,4 @@
-//! The number of the process, in a file for whoever watches over it. IO.
+//! The PID file for process supervisors. IO.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -9,7 +9,7 @@ use rustix::fs::OFlags;
 
 use super::rights::{Owner, Rights};
 
-/// A file that is there while the broker runs.
+/// A PID file that exists while the broker runs.
 #[derive(Debug)]
 pub(super) struct PidFile {
     path: PathBuf,
@@ -17,12 +17,12 @@ pub(super) struct PidFile {
 }
 
 impl PidFile {
-    /// Opens it, and leaves what it holds. A broker that can't is told of, and serves.
+    /// Opens the file without truncating it. Failure is logged and is not fatal.
     pub(super) fn open(path: PathBuf, rights: &Rights) -> Option<Self> {
         let as_user = rights.as_user(|| open(&path, OFlags::empty()));
         let opened =
             match (as_user.unwrap_or_else(|error| Err(io::Error::other(error))), rights.owner()) {
-                // A folder of the superuser's own, such as /run.
+                // A root-owned directory, such as /run.
                 (Err(error), Some(owner)) if error.kind() == io::ErrorKind::PermissionDenied => {
                     open_for(&path, owner)
                 }
@@ -31,18 +31,18 @@ impl PidFile {
         match opened {
             Ok(file) => Some(Self { path, file }),
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "pid_file can't be written");
+                tracing::warn!(path = %path.display(), %error, "cannot write pid_file");
                 None
             }
         }
     }
 
-    /// Writes the number.
+    /// Writes the process ID.
     pub(super) fn write(&mut self) {
         let written = self.file.set_len(0);
         let written = written.and_then(|()| writeln!(self.file, "{}", std::process::id()));
         if let Err(error) = written {
-            tracing::warn!(path = %self.path.display(), %error, "pid_file can't be written");
+            tracing::warn!(path = %self.path.display(), %error, "cannot write pid_file");
         }
     }
 }
@@ -52,18 +52,18 @@ impl Drop for PidFile {
         let path = self.path.display();
         match std::fs::remove_file(&self.path) {
             Ok(()) => {}
-            // The folder is another user's; an empty file names nobody.
+            // Another user owns the directory, so truncate the file instead.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 if let Err(error) = self.file.set_len(0) {
-                    tracing::warn!(%path, %error, "pid_file can't be emptied");
+                    tracing::warn!(%path, %error, "cannot truncate pid_file");
                 }
             }
-            Err(error) => tracing::warn!(%path, %error, "pid_file can't be removed"),
+            Err(error) => tracing::warn!(%path, %error, "cannot remove pid_file"),
         }
     }
 }
 
-/// Opens the file as the superuser, for another one. No link is followed that others may have made.
+/// Opens the file as root for `owner`, without following untrusted links.
 fn open_for(path: &Path, owner: Owner) -> io::Result<File> {
     let file = open(path, OFlags::NOFOLLOW)?;
     fchown(&file, Some(owner.user), Some(owner.group))?;

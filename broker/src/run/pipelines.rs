@@ -24,7 +24,7 @@ pub(super) fn check(config: &Config, path: &Path) -> Result<(), LoadError> {
     Ok(())
 }
 
-/// What the schemas know of this broker.
+/// The broker details that schema validation needs.
 fn site(config: &Config, links: &Links) -> broker_gate::Site {
     let node_id = links.node_id().0;
     broker_gate::Site {
@@ -36,7 +36,7 @@ fn site(config: &Config, links: &Links) -> broker_gate::Site {
     }
 }
 
-/// Starts the tasks that follow the records. They start no thread until a record needs one.
+/// Starts the tasks that watch the records. They spawn no thread until a record needs one.
 pub(super) fn start(
     tasks: &mut JoinSet<()>,
     config: &Arc<Config>,

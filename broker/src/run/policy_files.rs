@@ -1,4 +1,4 @@
-//! The files that say who may connect to a broker that stands alone, and what they may do. IO.
+//! Loads a stand-alone broker's password, ACL and dynamic security files. IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,10 +17,10 @@ use crate::control::{check_writable, create_document};
 use broker_kinds::table::records_of;
 use broker_process::text_file::read_text;
 
-/// Where the policy comes from.
+/// The files that define the policy.
 #[derive(Debug, Clone)]
 pub(super) struct PolicyFiles {
-    /// What holds for listeners without a policy of their own, then each of the others.
+    /// The default policy, followed by the per-listener policies.
     parts: Vec<Part>,
     /// The configuration's rules, sinks, bridges and schemas. Their records have the same owner.
     pub(super) integrations: Integrations,
@@ -28,11 +28,11 @@ pub(super) struct PolicyFiles {
     is_dynamic: bool,
     /// Whether some listener has no policy of its own.
     is_base_used: bool,
-    /// Whether the data folder ends with the process.
+    /// Whether the data directory is temporary.
     is_transient: bool,
 }
 
-/// The files that decide over the clients of some listeners.
+/// The policy files for a set of listeners.
 #[derive(Debug, Clone)]
 struct Part {
     realm: Option<Arc<str>>,
@@ -43,14 +43,14 @@ struct Part {
 }
 
 impl PolicyFiles {
-    /// `None` in a cluster, where the operator gives the policy.
+    /// `None` in a cluster, where the operator supplies the policy.
     pub(super) fn of(config: &Config) -> Option<Self> {
         let base = config.policy.clone()?;
         let realm_of = |listener: &Listener| listener.policy.as_ref().map(|p| Arc::clone(&p.realm));
         let part = |realm: Option<Arc<str>>, paths| {
             let own = || config.listeners.iter().filter(|l| realm_of(l) == realm);
             let names_guests = |listener: &Listener| {
-                // A certificate of a source's authority names an outside user, not a guest.
+                // A certificate from a provider's CA identifies an external user, not a guest.
                 let tls = listener.tls.as_ref().or(config.tls.as_ref());
                 let has_own_ca = listener.proxy_tls
                     || tls.is_some_and(|tls| {
@@ -81,7 +81,7 @@ impl PolicyFiles {
         })
     }
 
-    /// Reads the files; what of them is left out is logged.
+    /// Reads the files and logs skipped lines.
     pub(super) fn read(&self) -> Result<RecordSet, Faults> {
         let mut warnings = Vec::new();
         let records = self.read_with(&mut warnings);
@@ -89,11 +89,11 @@ impl PolicyFiles {
         records
     }
 
-    /// Reads the files as a start would, but creates no document.
+    /// Reads the files as at start-up, but creates no document.
     pub(super) fn test(mut self) -> Result<Vec<Warning>, Faults> {
         let mut warnings = Vec::new();
         for path in self.edited_documents().iter().filter(|path| is_missing(path)) {
-            let message = format!("{} is missing: the start creates it", path.display());
+            let message = format!("{} is missing: it is created at start-up", path.display());
             warnings.push(Warning { at: None, message });
             for part in &mut self.parts {
                 part.paths.document.take_if(|own| own == path);
@@ -102,7 +102,7 @@ impl PolicyFiles {
         self.read_with(&mut warnings).map(|_| warnings)
     }
 
-    /// The files, as the audit names them.
+    /// The audit actor for these files.
     pub(super) fn actor(&self) -> Actor {
         let files: BTreeSet<_> = self.parts.iter().flat_map(Part::files).collect();
         let mut names: Vec<_> = files.iter().map(|path| path.to_string_lossy()).collect();
@@ -112,7 +112,7 @@ impl PolicyFiles {
         Actor::new(Via::File, names.join(", "))
     }
 
-    /// Reads the files, and adds a warning for each line that is left out.
+    /// Reads the files, adding a warning for each skipped line.
     pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
         let (mut records, mut realms, mut faults) = (Vec::new(), BTreeMap::new(), Vec::new());
         for part in &self.parts {
@@ -141,12 +141,13 @@ impl PolicyFiles {
         RecordSet::from_records(records).map_err(|error| invalid(&error))
     }
 
-    /// A role or group that has the name of a realm's.
+    /// Finds a role or group whose name conflicts with one in a realm.
     fn name_clash(&self, records: &[Record]) -> Option<Fault> {
         let mut seen = BTreeSet::new();
         let key = records.iter().map(Record::key).find(|key| !seen.insert(key.clone()))?;
         let path = self.parts[0].place().to_string_lossy().into_owned();
-        let reason = format!("{key} is the name of another listener's own too: rename one");
+        let reason =
+            format!("{key} conflicts with a name in another listener's policy: rename one");
         Some(Fault::Unreadable { at: None, path, reason })
     }
 }
@@ -158,7 +159,7 @@ impl PolicyFiles {
         parts.filter_map(|part| part.paths.document.clone()).collect()
     }
 
-    /// The one that the admin API edits too. Those of single listeners stay with `$CONTROL`.
+    /// The document that the admin API also edits. Only `$CONTROL` edits per-listener documents.
     pub(super) fn console_document(&self) -> Option<&PathBuf> {
         self.document_of(None).filter(|_| self.is_dynamic)
     }
@@ -166,16 +167,16 @@ impl PolicyFiles {
     /// Why a record that the admin API creates would have no effect, or be lost.
     pub(super) fn cannot_create(&self) -> Option<String> {
         let why = if !self.is_base_used {
-            "each listener has users of its own: add them to its files"
+            "each listener has its own users: add them to its files"
         } else if self.is_transient && self.console_document().is_none() {
-            "this broker would forget it at its next start: turn on persistence or dynamic security"
+            "the record would be lost on restart: enable persistence or dynamic security"
         } else {
             return None;
         };
         Some(why.to_owned())
     }
 
-    /// Creates the missing ones, and warns of those that can't be written.
+    /// Creates missing documents and warns about unwritable ones.
     pub(super) fn prepare_documents(&self, config: &Config) -> Result<(), Faults> {
         let password_file = config.control.as_ref().and_then(|c| c.password_init_file.as_deref());
         for document in self.edited_documents() {
@@ -186,7 +187,7 @@ impl PolicyFiles {
                     Faults(vec![Fault::Unreadable { at: None, path, reason }])
                 })?;
             } else if let Err(error) = check_writable(&document) {
-                let advice = "let the broker's user write to the file's folder";
+                let advice = "let the broker's user write to the file's directory";
                 tracing::warn!(path, %error, "$CONTROL will refuse every change: {advice}");
             }
         }
@@ -198,20 +199,20 @@ impl PolicyFiles {
         self.parts.iter().find(|part| part.realm.as_deref() == realm)?.paths.document.as_ref()
     }
 
-    /// Whether a password or ACL file stands beside the document. Its records then depend on each other, and
-    /// [`Self::edit`] gives only removals correctly.
+    /// Whether the document is combined with a password or ACL file. Its records then depend on
+    /// each other, and [`Self::edit`] is correct only for removals.
     pub(super) fn has_files_beside(&self, document: &Path) -> bool {
         let is_own = |part: &&Part| part.paths.document.as_deref() == Some(document);
         self.parts.iter().filter(is_own).any(|part| part.files().count() > 1)
     }
 
-    /// The beginnings of the names that the broker makes up for groups and roles.
+    /// Name prefixes of generated groups and roles.
     pub(super) fn reserved_prefixes(&self) -> Vec<String> {
         let realms = self.parts.iter().filter_map(|part| part.realm.as_ref());
         realms.map(|realm| format!("{realm}/")).chain(["mosquitto:".to_owned()]).collect()
     }
 
-    /// The edit of the enforced records that follows from a change of these keys in a document.
+    /// Translates a change to these document keys into an edit of the enforced records.
     pub(super) fn edit(
         &self,
         document: &Path,
@@ -237,8 +238,7 @@ fn is_missing(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
 }
 
-/// Most lines of files that are named in the log one by one: whoever gave the wrong file needs no
-/// more.
+/// Maximum skipped lines logged individually, so a wrong file cannot flood the log.
 const WARNINGS_MAX: usize = 50;
 
 fn report(warnings: &[Warning]) {
@@ -246,11 +246,11 @@ fn report(warnings: &[Warning]) {
         tracing::warn!("{warning}");
     }
     if let Some(more) = warnings.len().checked_sub(WARNINGS_MAX).filter(|more| *more > 0) {
-        tracing::warn!(more, "more lines of these files are left out");
+        tracing::warn!(more, "more policy file lines were skipped");
     }
 }
 
-/// Puts what holds in the realms into the settings.
+/// Adds the per-realm settings to the settings record.
 fn add_realms(records: &mut Vec<Record>, realms: BTreeMap<String, RealmSettings>) {
     if realms.is_empty() {
         return;

@@ -1,7 +1,6 @@
-//! What the broker needs before its threads start: files, ports, its data directory, and the rights
-//! to all of them. IO.
+//! Acquires files, ports and the data directory before the broker's threads start. IO.
 //!
-//! Nothing here outlives the future that makes it: a signal may end it at any point.
+//! Nothing here outlives the future that creates it, which a signal may cancel at any point.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -24,24 +23,24 @@ use broker_process::telemetry::Chain;
 use broker_services::enrolment::{Endpoint, EndpointError};
 use broker_tls::{TlsFiles, TlsStore};
 
-/// How long a process that has just been ended may go on holding the data directory or a port.
+/// How long to wait for an exiting process to release the data directory or a port.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Between two looks whether it still does.
+/// The retry interval during that wait.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What the threads are given.
+/// The resources passed to the threads.
 pub(super) struct Prepared {
     pub(super) config: Arc<Config>,
     pub(super) facts: Facts,
     pub(super) watch: Watch,
-    /// Where the policy comes from, and what it says; `None` in a cluster.
+    /// The policy files and their records; `None` in a cluster.
     pub(super) policy: Option<(PolicyFiles, RecordSet)>,
     pub(super) directory: DataDirectory,
-    /// The `mosquitto.db` that an empty data folder begins with.
+    /// The `mosquitto.db` to import into an empty data directory.
     pub(super) database: Option<broker_mosquitto::DatabaseFile>,
     pub(super) tls: Arc<TlsStore>,
-    /// Each with the addresses beside its own.
+    /// Each listener with its additional addresses.
     pub(super) listeners: Vec<(BoundListener, Vec<BoundListener>)>,
     /// A benchmark's clients in memory.
     pub(super) clients: Option<Clients>,
@@ -50,7 +49,7 @@ pub(super) struct Prepared {
     pub(super) console: Option<ConsolePort>,
 }
 
-/// Reads and opens it all, and gives up the superuser's rights.
+/// Acquires all resources, then drops root privileges.
 pub(super) async fn prepare(
     loaded: LoadedConfig,
     name: &str,
@@ -60,7 +59,7 @@ pub(super) async fn prepare(
 ) -> Result<Prepared, StartError> {
     let budget = memory::budget(loaded.config.limits.memory_bytes_max);
     let config = config::within(loaded.config, budget);
-    // Before the data is touched: a file that is wrong ends the start at once.
+    // Fail on an invalid file before touching any data.
     let policy = PolicyFiles::of(&config);
     if let Some(files) = &policy {
         let created = rights.as_user(|| files.prepare_documents(&config))?;
@@ -86,7 +85,7 @@ pub(super) async fn prepare(
         };
         let bind = || match &listener.bind {
             Bind::Tcp(_) => bind().map_err(listener_error),
-            // A Unix socket belongs to who makes it, or is given to the user where the folder is the superuser's.
+            // Create a Unix socket as the user, or chown it if root owns the directory.
             Bind::Unix(path) => match rights.as_user(bind)? {
                 Err(error) if error.source.kind() == ErrorKind::PermissionDenied => {
                     let bound = bind().map_err(listener_error)?;
@@ -104,7 +103,7 @@ pub(super) async fn prepare(
     if let Some(user) = rights.user() {
         pid_file = config.pid_file.clone().and_then(|path| PidFile::open(path, rights));
         rights.give_up()?;
-        tracing::info!(user, "the rights of the superuser are given up");
+        tracing::info!(user, "dropped root privileges");
         tell_unreadable(&config, user);
     }
     let database = loaded.database;
@@ -124,7 +123,7 @@ pub(super) async fn prepare(
     })
 }
 
-/// Tries again for a while where another process holds what is wanted.
+/// Retries briefly while another process holds the resource.
 async fn patiently<T>(mut attempt: impl FnMut() -> Result<T, StartError>) -> Result<T, StartError> {
     let started = Instant::now();
     let mut is_told = false;
@@ -175,7 +174,7 @@ fn open(own: &Path, earlier: Option<&Path>, rights: &Rights) -> Result<DataDirec
     })
 }
 
-/// Whose the data directory is.
+/// Determines the data directory's identity.
 fn identify(
     config: &Config,
     directory: &DataDirectory,
@@ -201,7 +200,7 @@ fn listener_error(source: BindError) -> StartError {
     StartError::Listener { source }
 }
 
-/// Says which files the broker has read as the superuser and can't read again as `user`.
+/// Warns about files that were read as root and cannot be reloaded as `user`.
 fn tell_unreadable(config: &Config, user: &str) {
     for path in read_again(config) {
         if let Err(error) = std::fs::File::open(path) {
@@ -210,14 +209,14 @@ fn tell_unreadable(config: &Config, user: &str) {
                 %path,
                 user,
                 %error,
-                "the file is in force, and can't be read again: let the user read it, or restart the \
+                "the file is loaded but cannot be reloaded: let the user read it, or restart the \
                  broker after each change"
             );
         }
     }
 }
 
-/// The files that are read again at HUP, or when they are replaced.
+/// The files reloaded on HUP or when replaced.
 fn read_again(config: &Config) -> Vec<&PathBuf> {
     fn of_tls(files: &TlsPaths) -> impl Iterator<Item = &PathBuf> {
         let own = [&files.server_certificate, &files.server_key].into_iter();

@@ -1,4 +1,4 @@
-//! HUP: what is read again while the broker runs. IO.
+//! Configuration reload on HUP. IO.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
 use broker_process::telemetry::{self, Chain};
 
-/// Where the configuration comes from, and what it said at the start.
+/// The configuration's source and its content at start-up.
 pub(super) struct Reload<'a> {
     args: &'a RunArgs,
     config: Config,
@@ -24,18 +24,18 @@ impl<'a> Reload<'a> {
         Self { args, config: config.clone() }
     }
 
-    /// Reads certificates and, where the broker stands alone, its users, rights and integrations. Opens the
-    /// log file anew.
+    /// Reloads certificates and, when stand-alone, users, ACLs and integrations. Reopens the log
+    /// file.
     pub(super) async fn all(&self, broker: &Broker) {
         telemetry::reopen();
         broker.tls.reload(true);
         let Some(policy) = &broker.policy else { return };
-        // Whoever connects after the signal meets the new rules.
+        // Clients that connect after the signal must get the new policy.
         let _hold = broker.admission.hold();
         let config = match self.load(broker).await {
             Ok(config) => config,
             Err(error) => {
-                tracing::error!(error, "the configuration can't be used, what was in force stays");
+                tracing::error!(error, "invalid configuration; keeping the previous one");
                 return;
             }
         };
@@ -45,19 +45,18 @@ impl<'a> Reload<'a> {
             let listeners: Arc<[Listener]> = config.listeners.clone().into();
             broker.http_api.set_listeners(Arc::clone(&listeners));
             for worker in &*broker.workers.handles() {
-                // One that has ended ends the process.
+                // A worker exit stops the process anyway.
                 let _ = worker.inbox.send(ToWorker::Listeners(Arc::clone(&listeners))).await;
             }
         }
         if rest_of(&config) != rest_of(&self.config) {
             tracing::warn!(
-                "the configuration has changed beyond passwords and rights: that takes effect at the next \
-                 start"
+                "configuration changes other than passwords and ACLs take effect at the next start"
             );
         }
     }
 
-    /// Compiling schemas would hold up the main thread, which feeds the watchdog and judges due wills.
+    /// Compiling schemas would block the main thread, which feeds the watchdog and validates wills.
     async fn load(&self, broker: &Broker) -> Result<Config, String> {
         let (args, in_force) = (self.args.clone(), broker.workers.schemas.current());
         let load = move || {
@@ -69,7 +68,7 @@ impl<'a> Reload<'a> {
     }
 }
 
-/// Whether each listener has the users that it had, its own or those of all.
+/// Whether each listener still uses the same user set, per-listener or shared.
 fn has_same_listeners(old: &Config, new: &Config) -> bool {
     let users = |listener: &Listener| {
         let realm = listener.policy.as_ref().map(|policy| Arc::clone(&policy.realm));
@@ -78,14 +77,14 @@ fn has_same_listeners(old: &Config, new: &Config) -> bool {
     old.listeners.iter().map(users).eq(new.listeners.iter().map(users))
 }
 
-/// What a start is needed for.
+/// The settings that require a restart.
 fn rest_of(config: &Config) -> Config {
     let mut rest = config.clone();
     rest.policy = None;
     rest.integrations = Integrations::default();
-    // Who has given up the superuser's rights finds another one.
+    // The user resolves differently once root privileges are dropped.
     rest.user = None;
-    // Where nothing is kept it is another folder each time.
+    // Without persistence, each load generates a different directory.
     rest.data_dir = PathBuf::new();
     for listener in &mut rest.listeners {
         listener.anonymous = false;

@@ -1,19 +1,17 @@
-//! What USR1 and USR2 ask of Mosquitto, as far as there is something to do here.
+//! Handles Mosquitto's USR1 and USR2 signals, as far as they apply.
 
 use super::Broker;
 
-/// USR1 has Mosquitto write its file of sessions and retained messages.
+/// On USR1, Mosquitto saves its sessions and retained messages.
 pub(super) fn save(broker: &Broker) {
     if broker.keeps {
-        tracing::info!(
-            "USR1: nothing is left to save: what is acknowledged is on the disk already"
-        );
+        tracing::info!("USR1: nothing to save: acknowledged data is already on disk");
     } else {
-        tracing::info!("USR1: nothing is saved: this broker keeps nothing, see `persistence`");
+        tracing::info!("USR1: nothing is saved: `persistence` is disabled");
     }
 }
 
-/// USR2 has Mosquitto print its tree of subscriptions.
+/// On USR2, Mosquitto prints its subscription tree.
 pub(super) fn tell(broker: &Broker) {
     let (own, kept) = (broker.cluster.totals.own(), broker.cluster.meta.state().totals());
     tracing::info!(

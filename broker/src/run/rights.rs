@@ -1,7 +1,7 @@
-//! The user that the broker becomes, where the superuser starts it. IO.
+//! Drops root privileges to the configured user. IO.
 //!
-//! Ports and keys are the superuser's to open; folders, the log and whatever else is written to
-//! are opened as that user from the start, so that nothing there is ever the superuser's.
+//! Ports and keys are opened as root. Directories, the log and other writable files are opened as
+//! the target user from the start, so root never owns them.
 
 use std::ffi::CString;
 use std::fs::Metadata;
@@ -14,38 +14,37 @@ use nix::unistd::{
     Gid, Uid, User, getegid, getgrouplist, initgroups, setegid, seteuid, setresgid, setresuid,
 };
 
-/// Why the broker can't become another user.
+/// A failure to switch user.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RightsError {
     /// There is no such user.
-    #[error("there is no user {name:?} here: make one, or write `user root` to stay the superuser")]
+    #[error("there is no user {name:?} here: create it, or set `user root` to run as root")]
     Unknown {
         /// The name.
         name: String,
     },
-    /// The system does not let it.
+    /// The OS denied the switch.
     #[error(
-        "become the user {name:?}: the process needs CAP_SETUID and CAP_SETGID, or start it as that \
-         user"
+        "cannot become the user {name:?}: grant CAP_SETUID and CAP_SETGID, or start as that user"
     )]
     Refused {
         /// The name.
         name: String,
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
 }
 
-/// The user that Mosquitto becomes where none is named.
+/// Mosquitto's default user.
 const DEFAULT_USER: &str = "mosquitto";
-/// The bits of a file's mode.
+/// File permission bits.
 const READ: u32 = 4;
 const WRITE: u32 = 2;
 const ENTER: u32 = 1;
 
-/// Has a broker that the superuser starts become Mosquitto's user, where its file names none. `Some`: why
-/// it stays the superuser.
+/// Selects Mosquitto's default user when started as root with none configured. Returns the reason
+/// if the broker stays root.
 pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<String> {
     if translation.names_user || !Uid::effective().is_root() {
         return None;
@@ -58,12 +57,12 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
     let folder = translation.earlier_data_dir.as_ref().unwrap_or(&translation.config.data_dir);
     if !is_writable(folder, &user) {
         return Some(format!(
-            "user: the broker stays root, as {} is not the user {DEFAULT_USER}'s, which Mosquitto would \
-             become; give the folder to that user",
+            "user: the broker stays root, as {} is not writable by Mosquitto's default user \
+             {DEFAULT_USER}; make that user the directory's owner",
             folder.display()
         ));
     }
-    // HUP reads these again. If it can't, a user who was removed from them stays admitted.
+    // If HUP cannot reload these files, users removed from them keep their access.
     let own = translation.config.listeners.iter().filter_map(|listener| listener.policy.as_ref());
     let policies = translation.config.policy.iter().chain(own);
     let files = policies.flat_map(|it| [&it.password_file, &it.acl_file, &it.document]).flatten();
@@ -78,7 +77,7 @@ pub(super) fn choose_user(translation: &mut Translation, file: &Path) -> Option<
     None
 }
 
-/// Whether a user can write into a folder, or make it.
+/// Whether a user can write to a directory, or create it.
 fn is_writable(folder: &Path, user: &User) -> bool {
     let folder = std::path::absolute(folder).unwrap_or_default();
     let found = folder.ancestors().find_map(|place| place.metadata().ok());
@@ -104,22 +103,22 @@ fn allows(found: &Metadata, user: &User, rights: u32) -> bool {
     mode & rights == rights
 }
 
-/// Whose files are.
+/// A file owner.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Owner {
     pub(super) user: u32,
     pub(super) group: u32,
 }
 
-/// Who the process is to be.
+/// The user that the process runs as.
 #[derive(Debug)]
 pub(super) struct Rights {
-    /// `None`: who it is.
+    /// `None` keeps the current user.
     user: Option<User>,
 }
 
 impl Rights {
-    /// Looks the user up. Whoever is not the superuser stays who it is.
+    /// Looks up the user. A non-root process keeps its current user.
     pub(super) fn of(name: Option<&str>) -> Result<Self, RightsError> {
         let Some(name) = name.filter(|_| Uid::effective().is_root()) else {
             return Ok(Self { user: None });
@@ -130,23 +129,23 @@ impl Rights {
             return Ok(Self { user: None });
         }
         let text = CString::new(name).map_err(|_| refused(name, Errno::EINVAL))?;
-        // The superuser's own groups give it nothing that it does not have.
+        // Root does not need its own supplementary groups.
         initgroups(&text, user.gid).map_err(|error| refused(name, error))?;
         Ok(Self { user: Some(user) })
     }
 
-    /// The name of the user that the process is to become.
+    /// The target user's name.
     pub(super) fn user(&self) -> Option<&str> {
         self.user.as_ref().map(|user| user.name.as_str())
     }
 
-    /// Whose the files of that user are.
+    /// The target user as a file owner.
     pub(super) fn owner(&self) -> Option<Owner> {
         let user = self.user.as_ref()?;
         Some(Owner { user: user.uid.as_raw(), group: user.gid.as_raw() })
     }
 
-    /// Does something as that user already.
+    /// Runs `act` as the target user.
     pub(super) fn as_user<T>(&self, act: impl FnOnce() -> T) -> Result<T, RightsError> {
         let Some(user) = &self.user else { return Ok(act()) };
         let failed = |error| refused(&user.name, error);
@@ -157,14 +156,14 @@ impl Rights {
         Ok(result)
     }
 
-    /// Gives that user an empty folder, or a socket.
+    /// Makes the target user the owner of an empty directory or a socket.
     pub(super) fn give(&self, folder: &Path) -> Result<(), RightsError> {
         let (Some(owner), Some(name)) = (self.owner(), self.user()) else { return Ok(()) };
         std::os::unix::fs::lchown(folder, Some(owner.user), Some(owner.group))
             .map_err(|source| RightsError::Refused { name: name.to_owned(), source })
     }
 
-    /// Becomes that user for good, with all threads.
+    /// Permanently switches all threads to the target user.
     pub(super) fn give_up(&self) -> Result<(), RightsError> {
         let Some(User { name, uid, gid, .. }) = &self.user else { return Ok(()) };
         let become_user = |uid: Uid, gid: Gid| {

@@ -1,14 +1,14 @@
-//! Reads the files that `[[schema]]` names, and checks the result. IO.
+//! Loads and validates the files referenced by `[[schema]]`. IO.
 
 use std::path::Path;
 
 use broker_config::{EntryError, KeyPath, Mistake, SchemaSpec, SchemaVersion, Step};
 use broker_schema::{Schema, SchemaError, Schemas};
 
-/// A record has at most as many bytes.
+/// Maximum record size.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Replaces each `file` by its content, compiles the schemas and compares their versions. Gives warnings.
+/// Inlines each `file`, compiles the schemas and compares their versions. Returns warnings.
 pub(super) fn read(specs: &mut [SchemaSpec]) -> Result<Vec<String>, EntryError> {
     let mut warnings = Vec::new();
     for spec in specs {
@@ -26,7 +26,7 @@ pub(super) fn read(specs: &mut [SchemaSpec]) -> Result<Vec<String>, EntryError> 
     Ok(warnings)
 }
 
-/// Compares the new versions of a file that is read again with those in force.
+/// Compares reloaded schema versions with the active ones.
 pub(super) fn compare(specs: &[SchemaSpec], in_force: &Schemas) -> Result<(), EntryError> {
     for spec in specs {
         let before = in_force.get(&spec.name).map(|schema| &**schema);
@@ -40,7 +40,7 @@ pub(super) fn compare(specs: &[SchemaSpec], in_force: &Schemas) -> Result<(), En
     Ok(())
 }
 
-/// Names the file whose line and column an error gives.
+/// Adds the file name to an error's line and column.
 fn in_file(error: SchemaError, files: &[Option<String>]) -> SchemaError {
     let [_, Step::Index(index), ..] = *error.path.steps() else { return error };
     let Some(Some(file)) = files.get(index) else { return error };
@@ -48,16 +48,16 @@ fn in_file(error: SchemaError, files: &[Option<String>]) -> SchemaError {
     SchemaError { mistake: broker_schema::Mistake { place: None, message }, ..error }
 }
 
-/// Reads the file of a version, and gives its name.
+/// Loads a version's file and returns its name.
 fn fill(version: &mut SchemaVersion) -> Result<Option<String>, String> {
     let mut left = BYTES_MAX;
     broker_schema::fill(version, &Path::is_file, &mut |path| bytes_of(path, &mut left))
 }
 
-/// The content of a file that has at least one byte, and at most those that are `left`.
+/// Reads a non-empty file of at most `left` bytes.
 fn bytes_of(path: &Path, left: &mut usize) -> Result<Vec<u8>, String> {
     let (bytes, shown) = (broker_kinds::extensions::files::bytes_of(path, *left)?, path.display());
-    let too_long = || format!("{shown} is too long: a schema has at most 1 MiB, with its imports");
+    let too_long = || format!("{shown} is too long: a schema and its imports are limited to 1 MiB");
     *left = left.checked_sub(bytes.len()).ok_or_else(too_long)?;
     if bytes.is_empty() {
         return Err(format!("{shown} is empty: write the definition into it"));

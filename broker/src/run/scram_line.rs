@@ -1,31 +1,31 @@
-//! A line of a password file, made from a password.
+//! Generates a SCRAM entry for a password file.
 
 use broker_policy::scram::ITERATIONS;
 use broker_policy::{PasswordError, ScramCredential};
 use ring::rand::SecureRandom as _;
 
-/// Why there is no line.
+/// A failure to generate the entry.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScramLineError {
-    /// A name that can't stand in the file.
-    #[error("the user name is empty, or holds a colon or a control character: choose another one")]
+    /// The username is not valid in a password file.
+    #[error("the username must not be empty or contain a colon or a control character")]
     Username,
-    /// Nothing was given.
-    #[error("the password is empty: give it in the first line of standard input")]
+    /// The password is empty.
+    #[error("the password is empty: pass it on the first line of standard input")]
     NoPassword,
-    /// The system gives no salt.
-    #[error("the system gives no random bytes")]
+    /// No random salt could be generated.
+    #[error("cannot generate random bytes")]
     NoRandomness,
-    /// The credential can't be made.
-    #[error("make the credential")]
+    /// The credential cannot be created.
+    #[error("cannot create the credential")]
     Credential {
-        /// Why.
+        /// The cause.
         source: PasswordError,
     },
 }
 
-/// The line of a user with this password, with a salt of its own.
+/// Generates a user's password file entry with a random salt.
 ///
 /// # Errors
 /// [`ScramLineError`].

@@ -1,4 +1,4 @@
-//! The `$SYS` topics as the main thread starts them.
+//! Starts `$SYS` publishing on the main thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use crate::sys::{SysParts, SysTree, run};
 use crate::worker::WorkerShared;
 use broker_cluster::threads::ListenerCounters;
 
-/// Puts the values in front of the workers' retained messages; `None`: there are to be none.
+/// Overlays the `$SYS` values on the workers' retained messages; `None` if disabled.
 pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Arc<SysTree>> {
     if config.sys.interval_seconds == 0 {
         return None;
@@ -20,7 +20,7 @@ pub(super) fn place(config: &Config, shared: &mut WorkerShared) -> Option<Arc<Sy
     Some(tree)
 }
 
-/// Starts to tell the values, if there are to be any.
+/// Starts publishing the values, if enabled.
 pub(super) fn start(
     broker: &mut Broker,
     config: &Config,

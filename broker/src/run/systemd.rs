@@ -1,5 +1,4 @@
-//! Tells systemd how far the broker is, where it asks for that (`Type=notify`). IO.
-//! Spec: sd_notify(3).
+//! Status notifications for systemd (`Type=notify`). IO. Spec: sd_notify(3).
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
@@ -9,22 +8,21 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Where systemd listens.
+/// Holds the address of systemd's notification socket.
 const VARIABLE: &str = "NOTIFY_SOCKET";
 
-/// How long a full socket may keep the broker waiting.
+/// Send timeout for a full socket.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often systemd wants to hear of the process, in microseconds, and of which one, where its unit
-/// has `WatchdogSec`.
+/// The watchdog interval in microseconds and the watched PID, if the unit sets `WatchdogSec`.
 const WATCHDOG: [&str; 2] = ["WATCHDOG_USEC", "WATCHDOG_PID"];
 
-/// The way to systemd, if there is one.
+/// The notification socket, if any.
 #[derive(Debug, Clone)]
 pub(super) struct Systemd(Option<Arc<(UnixDatagram, SocketAddr)>>);
 
 impl Systemd {
-    /// Looks whether somebody wants to know. Call it before the superuser's rights end.
+    /// Opens the notification socket, if set. Call it before dropping root privileges.
     pub(super) fn find() -> Self {
         let Some(name) = std::env::var_os(VARIABLE).filter(|name| !name.is_empty()) else {
             return Self(None);
@@ -36,25 +34,25 @@ impl Systemd {
         let open = |address| {
             let socket = UnixDatagram::unbound()?;
             socket.set_write_timeout(Some(TIMEOUT))?;
-            // A connection outlasts those rights. `tell` reports a socket that can't be reached.
+            // The connection survives the privilege drop. `tell` reports an unreachable socket.
             let _ = socket.connect_addr(&address);
             Ok(Arc::new((socket, address)))
         };
         match address.and_then(open) {
             Ok(way) => Self(Some(way)),
             Err(error) => {
-                tracing::warn!(?name, %error, "{VARIABLE} can't be used: systemd is told nothing");
+                tracing::warn!(?name, %error, "cannot use {VARIABLE}: systemd is not notified");
                 Self(None)
             }
         }
     }
 
-    /// Clients can connect.
+    /// Reports that clients can connect.
     pub(super) fn ready(&self) {
         self.tell("READY=1");
     }
 
-    /// Files are read again; [`Systemd::ready`] follows.
+    /// Reports a reload; [`Systemd::ready`] follows.
     pub(super) fn reloading(&self) {
         let now = clock_gettime(ClockId::Monotonic);
         self.tell(&format!(
@@ -63,12 +61,12 @@ impl Systemd {
         ));
     }
 
-    /// The process ends.
+    /// Reports shutdown.
     pub(super) fn stopping(&self) {
         self.tell("STOPPING=1");
     }
 
-    /// Tells that the process is alive, for as long as it is polled; `None`: nobody wants to hear it.
+    /// A future that sends watchdog keep-alives; `None` if the watchdog is disabled.
     pub(super) fn watchdog(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         let [period, process] = WATCHDOG.map(|name| std::env::var(name).ok());
         if self.0.is_none() || process.is_some_and(|id| id != std::process::id().to_string()) {
@@ -87,11 +85,11 @@ impl Systemd {
 
     fn tell(&self, state: &str) {
         let Some((socket, address)) = self.0.as_deref() else { return };
-        // The address comes first, since systemd may have made its socket anew.
+        // Try the address first, because systemd may have recreated its socket.
         if let Err(error) = socket.send_to_addr(state.as_bytes(), address)
             && socket.send(state.as_bytes()).is_err()
         {
-            tracing::warn!(state, %error, "systemd can't be told");
+            tracing::warn!(state, %error, "cannot notify systemd");
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Measures the turns of the `cluster` thread: how long it runs without letting a timer or a packet through.
+//! Measures the `cluster` thread's event-loop latency: how long it runs without handling a timer or
+//! packet.
 //!
-//! A turn ends when the thread parks, or when a probe task gets to run. The probe of a busy thread waits
-//! for a timer, as a heartbeat does. That of a quiet thread only yields a few times after each wake-up,
+//! An iteration ends when the thread parks or a probe task runs. On a busy thread the probe waits
+//! for a timer, like a heartbeat. On an idle thread it only yields a few times after each wake-up,
 //! so it never wakes the thread.
 
 use std::sync::{Arc, Mutex};
@@ -13,18 +14,18 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 
-/// The timer of the probe, and so the resolution of a busy thread's turns.
+/// The probe's timer, and thus the resolution on a busy thread.
 const TICK: Duration = Duration::from_millis(4);
-/// The probe of a quiet thread yields so often after a wake-up, to see whether long work begins.
+/// Probe yields after an idle thread wakes, to detect the start of long work.
 const YIELDS: usize = 4;
-/// Work adds to the load, and a pause takes this fraction of its length off it.
+/// Work adds to the load; idle time, divided by this, is subtracted.
 const PAUSE_DIVISOR: u32 = 10;
-/// The load from which the thread is busy. It grows to twice as much at most.
+/// The load at which the thread counts as busy. Load is capped at twice this.
 const LOAD_BUSY: Duration = Duration::from_millis(2);
 /// Reading the CPU clock is a system call, so it happens at most once in this time.
 const CPU_READ_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Builds a runtime for the calling thread, whose turns count in `turns`.
+/// Builds a runtime for the calling thread that records iteration times in `turns`.
 pub(super) fn measured_runtime(turns: Arc<Turns>) -> std::io::Result<Runtime> {
     let meter = Arc::new(Mutex::new(Meter::new(turns, Instant::now(), thread_cpu())));
     let woken = Arc::new(Notify::new());
@@ -60,12 +61,12 @@ fn thread_cpu() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
-/// Cuts the thread's time into turns and pauses. Pure.
+/// Splits the thread's time into iterations and idle periods. Pure.
 struct Meter {
     turns: Arc<Turns>,
-    /// The start of the current turn or pause.
+    /// The start of the current iteration or idle period.
     since: Instant,
-    /// When the CPU clock was last read, and what it said.
+    /// The time and value of the last CPU clock reading.
     cpu_read: (Instant, Duration),
     load: Duration,
 }

@@ -1,4 +1,4 @@
-//! The worker threads as the main thread sees them.
+//! Starts, supervises and stops the worker threads.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const PASSWORD_THREADS_MAX: usize = 4;
 
 type Inboxes = Vec<mpsc::Receiver<ToWorker>>;
 
-/// What all workers have in common.
+/// Builds the state shared by all workers.
 pub(super) fn shared(
     config: &Config,
     clock: Clock,
@@ -39,8 +39,8 @@ pub(super) fn shared(
         .map_err(|source| StartError::Thread { name: "password", source })?;
     let logins = Arc::new(Logins::start(config, clock, &passwords, meta.feature_level())?);
     tls.share_tickets(meta.secret());
-    // A statement of its own: while it is borrowed the state machine can't announce another policy,
-    // and `retained` would wait for the state machine: for ever.
+    // A separate statement avoids a deadlock: the borrow blocks the state machine from publishing a
+    // policy, and `retained` waits for the state machine.
     let policy = meta.policy().borrow().policy.clone();
     log_mistaken_denials(&policy);
     Ok(WorkerShared {
@@ -74,7 +74,7 @@ fn log_mistaken_denials(policy: &Policy) {
         Some((&role.name, mistake?))
     });
     for (role, error) in mistakes.take(ROLES_MAX) {
-        tracing::warn!(role, %error, "a stored Deny has a mistaken placeholder");
+        tracing::warn!(role, %error, "a stored Deny has an unsupported placeholder");
     }
 }
 
@@ -119,8 +119,7 @@ impl Workers {
         self.handles.len()
     }
 
-    /// Waits until a worker has ended by itself, or something that the workers need; says which and
-    /// why. Cancel-safe.
+    /// Waits until a worker or one of its dependencies exits, and returns the reason. Cancel-safe.
     pub(super) async fn failure(&mut self) -> String {
         // The inbox closes with the thread, however that ends.
         let closed = self.handles.iter().map(|worker| Box::pin(worker.inbox.closed()));
@@ -138,17 +137,17 @@ impl Workers {
         }
     }
 
-    /// Has every worker send its clients away.
+    /// Makes every worker disconnect its clients.
     pub(super) async fn leave(&self) {
         for worker in self.handles.iter() {
             let _ = worker.inbox.send(ToWorker::Leave).await;
         }
     }
 
-    /// Has every worker tell its clients and end; returns the threads.
+    /// Makes every worker notify its clients and exit. Returns the join handles.
     pub(super) async fn stop(self) -> Vec<JoinHandle<io::Result<()>>> {
         for worker in self.handles.iter() {
-            // One that has ended is not told.
+            // The worker may have exited.
             let _ = worker.inbox.send(ToWorker::Stop).await;
         }
         self.threads

@@ -1,12 +1,11 @@
-//! Moving averages over one, five and fifteen minutes, as Mosquitto makes them. Pure.
+//! Mosquitto-compatible moving averages over 1, 5 and 15 minutes. Pure.
 
 use std::time::Duration;
 
-/// The spans, with their names in topics.
+/// The averaging windows and their topic names.
 pub(super) const SPANS: [(&str, f64); 3] = [("1min", 60.0), ("5min", 300.0), ("15min", 900.0)];
 
-/// Events per minute of one counter, averaged over each span; what is longer ago counts less and
-/// less.
+/// Exponential moving averages of a counter's events per minute, one per window.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Load {
     last: u64,
@@ -14,7 +13,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Takes in what the counter says after so much time.
+    /// Updates the averages with the counter's value after `passed`.
     pub(super) fn update(&mut self, total: u64, passed: Duration) {
         let events = total.saturating_sub(self.last);
         self.last = total;
@@ -30,7 +29,7 @@ impl Load {
         }
     }
 
-    /// By span.
+    /// The average for each window.
     pub(super) const fn averages(&self) -> [f64; SPANS.len()] {
         self.averages
     }

@@ -1,8 +1,7 @@
-//! What the broker says of itself: `$SYS` topics, by Mosquitto's names, each node its own.
+//! Per-node `$SYS` topics with Mosquitto's names.
 //!
-//! Layer: above node and the core, below run. IO: a task of the main thread that reads, at an
-//! interval, the numbers that the other threads publish anyway, and tells the workers what changed.
-//! With an interval of 0 there is no task and nothing is told.
+//! Layer: above node and the core, below run. IO: a main-thread task periodically reads the other
+//! threads' counters and sends changed values to the workers. An interval of 0 disables it.
 
 mod load;
 mod source;
@@ -21,33 +20,33 @@ use broker_services::totals::Totals;
 pub use source::SysTree;
 use values::{ClusterReading, Reading, Values};
 
-/// What the task works with.
+/// The task's dependencies.
 pub struct SysParts {
-    /// Between two readings; not zero.
+    /// The sampling interval; not zero.
     pub interval: Duration,
-    /// Of the binary.
+    /// The binary's version.
     pub version: &'static str,
     /// When the process started.
     pub started: std::time::Instant,
-    /// Consensus, for the retained messages.
+    /// The Raft group, for retained messages.
     pub meta: MetaGroup,
-    /// What all brokers do together.
+    /// Cluster-wide totals.
     pub totals: Totals,
-    /// Whether this broker is a member of a cluster: one that stands alone tells of none.
+    /// Whether this broker is a cluster member. A stand-alone broker omits the cluster topics.
     pub is_member: bool,
     /// The workers.
     pub workers: Arc<[WorkerHandle]>,
     /// The listeners.
     pub listeners: Vec<Arc<ListenerCounters>>,
-    /// Where new Subscriptions find the values.
+    /// The current values, for new subscriptions.
     pub tree: Arc<SysTree>,
 }
 
-/// Tells the values, at once and then at each interval, for as long as it is polled.
+/// Publishes the values immediately and then at each interval, until dropped.
 pub async fn run(parts: SysParts) {
     let mut values = Values::new(parts.version, parts.interval);
     let mut ticks = interval(parts.interval);
-    // A thread that was late does not make up for it.
+    // Do not catch up on missed ticks.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = None;
     loop {
@@ -57,7 +56,7 @@ pub async fn run(parts: SysParts) {
         parts.tree.set(&changed);
         let changed: Arc<[SysValue]> = changed.into();
         for worker in parts.workers.iter() {
-            // That one has ended is noticed elsewhere.
+            // Worker exits are detected elsewhere.
             let _ = worker.inbox.send(ToWorker::Sys(Arc::clone(&changed))).await;
         }
     }
@@ -84,7 +83,7 @@ impl SysParts {
     }
 }
 
-/// The sum of what the topics tell; the rest stays as in the first.
+/// Sums the counters used by `$SYS`; other fields are copied from `a`.
 fn add(a: &Counters, b: &Counters) -> Counters {
     let mut sum = *a;
     for qos in 0..3 {

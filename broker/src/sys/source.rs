@@ -1,4 +1,4 @@
-//! The values for new Subscriptions: in front of the retained messages. Shared by all workers.
+//! Overlays `$SYS` values on the retained messages for new subscriptions. Shared by all workers.
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
@@ -11,21 +11,21 @@ use broker_core::types::Millis;
 
 type Messages = BTreeMap<Arc<str>, Arc<RetainedMessage>>;
 
-/// The latest values, and behind them the retained messages.
+/// The latest `$SYS` values, layered over the retained messages.
 pub struct SysTree {
-    /// Replaced as a whole: a search keeps what it has begun with.
+    /// Replaced as a whole, so each search sees a consistent snapshot.
     messages: RwLock<Arc<Messages>>,
     retained: Arc<dyn RetainedSource>,
 }
 
 impl SysTree {
-    /// Without values yet, in front of the retained messages.
+    /// Creates an empty overlay.
     #[must_use]
     pub fn new(retained: Arc<dyn RetainedSource>) -> Self {
         Self { messages: RwLock::default(), retained }
     }
 
-    /// Takes changed values in.
+    /// Stores changed values.
     pub fn set(&self, changed: &[SysValue]) {
         let mut messages = Messages::clone(&self.messages());
         for value in changed {
@@ -59,7 +59,7 @@ impl RetainedSource for SysTree {
         budget: &mut usize,
         visit: &mut dyn FnMut(&RetainedMessage) -> ControlFlow<()>,
     ) -> RetainedSearch {
-        // No wildcard stands for the first level of these topics. [MQTT-4.7.2-1]
+        // Wildcards do not match the first level of these topics. [MQTT-4.7.2-1]
         if filter.split('/').next() != Some(SYS_PREFIX) {
             return self.retained.for_each_match(filter, after, now, budget, visit);
         }
@@ -77,7 +77,7 @@ impl RetainedSource for SysTree {
                 last = Some(topic);
             }
         }
-        // Behind the values what is retained: bridges tell their state there.
+        // Continue with retained messages, where bridges publish their state.
         let after = after.filter(|after| !messages.contains_key(*after));
         match self.retained.for_each_match(filter, after, now, budget, visit) {
             RetainedSearch::Stopped { after: None } => stopped(last),

@@ -1,4 +1,4 @@
-//! From numbers to topics and texts. Pure.
+//! Converts counters to `$SYS` topics and payloads. Pure.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use broker_core::state::SessionTotals;
 use super::load::{Load, SPANS};
 use broker_services::totals::ClusterTotals;
 
-/// What the cluster is and does at one moment.
+/// A snapshot of cluster statistics.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ClusterReading {
     /// Brokers that are members.
@@ -18,7 +18,7 @@ pub(super) struct ClusterReading {
     pub(super) totals: ClusterTotals,
 }
 
-/// What the broker has done and holds at one moment.
+/// A snapshot of broker statistics.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Reading {
     pub(super) uptime: Duration,
@@ -26,11 +26,11 @@ pub(super) struct Reading {
     pub(super) retained_bytes: u64,
     /// Connections accepted since the start.
     pub(super) sockets: u64,
-    /// Of all workers together.
+    /// Totals over all workers.
     pub(super) engine: Counters,
-    /// Sessions that are not in a worker while their clients are away.
+    /// Durable sessions, which no worker holds while they are offline.
     pub(super) durable: SessionTotals,
-    /// `None`: the broker stands alone.
+    /// `None` when stand-alone.
     pub(super) cluster: Option<ClusterReading>,
 }
 
@@ -59,7 +59,7 @@ impl Reading {
         self.sessions().saturating_sub(self.engine.clients_connected)
     }
 
-    /// Messages that wait, and those that are retained.
+    /// Queued and retained messages.
     fn stored(&self) -> u64 {
         self.engine.queued_messages + self.durable.messages + self.retained_messages
     }
@@ -77,7 +77,7 @@ impl Reading {
         all.saturating_sub(self.shared_subscriptions())
     }
 
-    /// As Mosquitto counts: for want of room, not of rights.
+    /// As in Mosquitto, counts drops for lack of capacity but not ACL denials.
     fn dropped(&self) -> u64 {
         self.engine.dropped.queue_full + self.engine.dropped.slow_consumer
     }
@@ -116,8 +116,7 @@ const COUNTS: [(&str, Count); 25] = [
 
 type ClusterCount = fn(&Reading, &ClusterReading) -> u64;
 
-/// Topics below `$SYS/cluster/`. What the replicated state holds is the same everywhere and counts
-/// once.
+/// Topics below `$SYS/cluster/`. Replicated state is counted once.
 const CLUSTER_COUNTS: [(&str, ClusterCount); 16] = [
     ("nodes/total", |_, c| c.members),
     ("nodes/reachable", |_, c| c.totals.nodes),
@@ -158,7 +157,7 @@ const LOADS: [(&str, Count); 9] = [
     ("connections", |r| r.engine.connects_received),
 ];
 
-/// The values as they were told last.
+/// The most recently published values.
 #[derive(Debug)]
 pub(super) struct Values {
     version: &'static str,
@@ -179,7 +178,7 @@ impl Values {
         }
     }
 
-    /// Takes in what is so after so much time; gives what is to be told: what has changed.
+    /// Processes a reading taken after `passed`, and returns the changed values.
     pub(super) fn update(&mut self, reading: &Reading, passed: Duration) -> Vec<SysValue> {
         self.clients_maximum = self.clients_maximum.max(reading.sessions());
         let mut changed = Vec::new();

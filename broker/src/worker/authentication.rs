@@ -1,4 +1,4 @@
-//! Who is this client? From what it presents, what the listener allows, and the policy. Pure.
+//! Authenticates a client from its credentials, the listener's methods and the policy. Pure.
 
 use std::sync::Arc;
 
@@ -8,16 +8,16 @@ use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Profile};
 use broker_policy::realm::user_in;
 use broker_policy::{AuthDecision, Credential, PasswordHash, RefusalReason};
 
-/// What a listener lets count as proof.
+/// The authentication methods that a listener accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Proofs {
     pub(super) password: bool,
     pub(super) certificate: bool,
-    /// The client's word.
+    /// The username is trusted without verification.
     pub(super) word: bool,
-    /// None is asked for: whatever the client calls itself, it is anonymous.
+    /// No authentication: every client is anonymous, whatever its username.
     pub(super) none: bool,
-    /// Clients without a user name may come in, where the policy has a group for them.
+    /// Clients without a username may connect if the policy has an anonymous group.
     pub(super) anonymous: bool,
 }
 
@@ -41,18 +41,18 @@ impl Proofs {
     }
 }
 
-/// The answer, or the password check that is left to do.
+/// The authentication result, or a pending password check.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     /// Final.
     Done(AuthOutcome),
     /// Refused, for this reason.
     Refused(RefusalReason),
-    /// Accepted as this user, if the password in the request is the one of the hash.
+    /// Accepted as this user if the request's password matches the hash.
     Password { username: Arc<str>, hash: PasswordHash },
 }
 
-/// As Mosquitto does, a listener that takes only certificates ignores the user name in CONNECT.
+/// As in Mosquitto, a certificate-only listener ignores the username in CONNECT.
 pub(super) fn ignore_given_name(proofs: Proofs, profile: Profile, request: &mut AuthRequest) {
     let is_named = request.certificate_name.is_some();
     if profile == Profile::Mosquitto && proofs.is_certificate_all() && is_named {
@@ -99,12 +99,12 @@ pub(super) fn remove_sdk_metrics(
     request.username = Some(name).filter(|name| !name.is_empty()).map(Arc::from);
 }
 
-/// Decides over a CONNECT.
+/// Authenticates a CONNECT.
 ///
-/// The name in a verified certificate counts where the listener allows it, and where the client
-/// names itself differently in CONNECT, it must prove that name by its password.
+/// A verified certificate's name is used if the listener allows it. A different username in CONNECT
+/// requires that user's password.
 ///
-/// `realm`: the one whose users the listener's clients are.
+/// `realm`: the listener's user namespace.
 pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest) -> Decision {
     let policy = &request.policy;
     let certified = request.certificate_name.as_ref().filter(|_| proofs.certificate);
@@ -117,14 +117,14 @@ pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest)
         let credential = Credential::Certificate { valid_from: request.certificate_valid_from };
         match policy.authenticate(username, client_id, credential) {
             AuthDecision::Accepted => return accepted(user, AuthProof::Certificate),
-            // A user who needs a password may show a certificate too.
+            // A password user may also present a certificate.
             AuthDecision::Refused(RefusalReason::CertificateNotAccepted)
                 if request.password.is_some() => {}
             AuthDecision::Refused(reason) => return Decision::Refused(reason),
             AuthDecision::NeedsVerification(_) => {}
         }
     }
-    // An empty name is none, as to Mosquitto.
+    // As in Mosquitto, an empty username counts as absent.
     let named = named.filter(|name| !proofs.none && !name.is_empty());
     if certified.is_none() && proofs.is_certificate_all() && !proofs.anonymous {
         return Decision::Refused(RefusalReason::CertificateMissing);
@@ -151,8 +151,8 @@ pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest)
     }
 }
 
-/// Whether a source's certificate for `certified` decides over this CONNECT. It does not if the client
-/// names itself differently, or has another proof for the own user of that name.
+/// Whether a provider's certificate for `certified` authenticates this CONNECT. Not if the client
+/// sends a different username, or another credential for the built-in user of that name.
 pub(super) fn is_for_certificate_source(
     realm: Option<&str>,
     request: &AuthRequest,
@@ -165,8 +165,8 @@ pub(super) fn is_for_certificate_source(
         && !(request.password.is_some() && named.is_some_and(is_own))
 }
 
-/// Whether the sources are asked before the decision `own` stands. They are for a name without a record,
-/// and for a password without a name, which may be a token.
+/// Whether to query identity providers before applying `own`: for an unknown username, or a
+/// password without a username, which may be a token.
 pub(super) fn is_for_password_sources(
     proofs: Proofs,
     realm: Option<&str>,
@@ -179,8 +179,8 @@ pub(super) fn is_for_password_sources(
         && named.map_or(request.password.is_some(), |name| !has_record(realm, request, name))
 }
 
-/// Whether extensions are asked before the decision `own` stands. They are for a client whose name has no
-/// record, where the listener checks passwords or has verified its certificate.
+/// Whether to query extensions before applying `own`: for an unknown username, if the listener
+/// checks passwords or has verified the client's certificate.
 pub(super) fn is_for_extensions(
     proofs: Proofs,
     realm: Option<&str>,
@@ -197,7 +197,7 @@ pub(super) fn is_for_extensions(
 }
 
 impl Decision {
-    /// Whether the broker's own records know nothing of the client.
+    /// Whether the client matches no built-in user.
     const fn is_open(&self) -> bool {
         matches!(
             self,
@@ -211,7 +211,7 @@ fn has_record(realm: Option<&str>, request: &AuthRequest, name: &Arc<str>) -> bo
     user_of(realm, Some(name)).is_some_and(|user| request.policy.client(&user).is_some())
 }
 
-/// A refused User Name for the log and the audit. Some clients send their JSON Web Token there.
+/// Redacts a rejected username for logging and auditing. Some clients send a JWT in it.
 pub(super) fn without_token(username: &str) -> &str {
     if username.contains("eyJ") && username.matches('.').count() >= 2 {
         "(token)"
@@ -227,7 +227,7 @@ fn accepted(username: Option<Arc<str>>, proof: AuthProof) -> Decision {
     Decision::Done(AuthOutcome::Accepted { username, proof })
 }
 
-/// The user whom a client's name is, where it came in.
+/// Qualifies a username with the listener's realm.
 pub(super) fn user_of(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Arc<str>> {
     match realm {
         None => name.cloned(),
@@ -235,12 +235,12 @@ pub(super) fn user_of(realm: Option<&str>, name: Option<&Arc<str>>) -> Option<Ar
     }
 }
 
-/// What the client is told: whether a user exists is not its business.
+/// The reason code for the client, which must not reveal whether a user exists.
 pub(super) fn reason_code(reason: RefusalReason, profile: Profile) -> ReasonCode {
     match reason {
         RefusalReason::CertificateMissing => ReasonCode::BadUserNameOrPassword,
         RefusalReason::SourceUnavailable => ReasonCode::ServerUnavailable,
-        // As Mosquitto, which has one answer for all others.
+        // Mosquitto uses one code for all other reasons.
         _ if profile == Profile::Mosquitto => ReasonCode::NotAuthorized,
         RefusalReason::UnknownUser
         | RefusalReason::CredentialMissing

@@ -1,4 +1,4 @@
-//! Which proof counts where.
+//! Tests of the authentication methods that each listener accepts.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! One client's connection, from its socket's arrival to its end.
+//! The lifecycle of a client connection, from accept to close.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use super::turns::{ClientTime, is_abandoned};
 use broker_cluster::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
 use broker_tls::{FailedHandshake, tell_refused};
 
-/// Takes a socket in: handshakes first, where the listener has any.
+/// Adopts an accepted socket, first running any handshakes.
 pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     if worker.is_stopping.get() {
         return;
@@ -39,14 +39,14 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
     let stream = match Stream::try_from(socket) {
         Ok(stream) => stream,
         Err(error) => {
-            tracing::warn!(?address, %error, "a socket can't be watched, closing it");
+            tracing::warn!(?address, %error, "cannot poll a socket, closing it");
             return;
         }
     };
     let (spawner, worker) = (worker, Rc::clone(worker));
     spawner.spawn("handshake", async move {
-        // Only now: else listeners hand over sockets faster than their tasks start, and connected
-        // clients wait behind all of those tasks.
+        // Not earlier: listeners would hand over sockets faster than their tasks start, and those
+        // tasks would delay connected clients.
         place.waits_for_client();
         let listener = &worker.shared.listeners[usize::from(id.0)];
         let time = ClientTime::new(accepted);
@@ -61,12 +61,12 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
             Some(Ok((transport, origin, certificate))) => {
                 let refusal = worker.refusal_of_revoked(&transport).or(place.refusal());
                 let origin = ConnectionOrigin { listener: id.0, refusal, ..origin };
-                // What is left of the time is CONNECT's.
+                // The rest of the timeout applies to CONNECT.
                 let since = worker.shared.clock.at(accepted + time.waited());
                 let connection = worker.engine.borrow_mut().connection_opened(since, origin);
                 worker.engine.borrow_mut().note_address(connection, place.proxied().or(address));
                 open(&worker, connection, id, transport, Some(slot), place);
-                // CONNECT may have come already, but it is answered at the end of the pass.
+                // CONNECT may have arrived, but is answered at the end of the iteration.
                 if let Some(socket) = worker.socket(connection) {
                     socket.certificate.set(certificate);
                 }
@@ -74,7 +74,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
             Some(Err(error)) if is_abandoned(&error, &time) => {
                 worker.handle.counters.handshake_abandoned();
                 tracing::debug!(?address, listener = listener.name, %error, "handshake abandoned");
-                let reason = "the client gave up while the broker was busy with others";
+                let reason = "the client disconnected while the broker was busy";
                 note_failed(&worker, place.proxied().or(address), None, reason);
             }
             Some(Err(error)) => {
@@ -90,8 +90,8 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
                 let address = place.proxied().or(address);
                 worker.handle.counters.handshake_failed();
                 worker.handle.counters.handshake_timed_out();
-                tracing::debug!(?address, listener = listener.name, "handshake took too long");
-                note_failed(&worker, address, None, "it took too long");
+                tracing::debug!(?address, listener = listener.name, "handshake timed out");
+                note_failed(&worker, address, None, "it timed out");
             }
         }
     });
@@ -101,11 +101,11 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
 fn note_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&str>, why: &str) {
     let who = Applicant { address, client_id: None, username };
     let reason = format!("the handshake failed: {why}");
-    // No pass ends after it, so the time of the pass must not be asked for.
+    // No flush follows, so the cached iteration time must not be used.
     worker.engine.borrow_mut().note_refused(worker.shared.clock.now(), who, reason.into());
 }
 
-/// Gives a connection that the engine knows its socket.
+/// Attaches a socket to a connection registered with the engine.
 pub(super) fn open(
     worker: &Rc<Worker>,
     connection: ConnectionId,
@@ -126,16 +126,16 @@ pub(super) fn open(
     if early.is_err() {
         return worker.forget(&socket);
     }
-    // Session tickets, where the handshake has left some.
+    // Flush any session tickets left by the handshake.
     worker.write(&socket);
 }
 
 fn give_up(worker: &Worker, socket: &Socket, error: &std::io::Error) {
-    tracing::warn!(address = ?socket.address(), %error, "a socket can't be watched, closing it");
+    tracing::warn!(address = ?socket.address(), %error, "cannot poll a socket, closing it");
     worker.forget(socket);
 }
 
-/// Has the poller write the socket's output when it takes bytes again.
+/// Makes the poller write the output once the socket is writable.
 pub(super) fn write_when_there_is_room(worker: &Worker, socket: &Socket) {
     socket.awaits_room.set(true);
     let watched = socket.descriptor().map(|it| worker.poller.watch_room(it, socket.token()));
@@ -144,7 +144,7 @@ pub(super) fn write_when_there_is_room(worker: &Worker, socket: &Socket) {
     }
 }
 
-/// Ends a socket whose connection the engine has forgotten.
+/// Closes a socket whose connection the engine has removed.
 pub(super) fn linger(worker: &Worker, socket: &Rc<Socket>) {
     socket.shut_down();
     worker.lingering.add(socket);
@@ -153,12 +153,12 @@ pub(super) fn linger(worker: &Worker, socket: &Rc<Socket>) {
     }
 }
 
-/// Forgets a closing connection that does not take its last bytes in time.
+/// Drops a closing connection that does not read its remaining output in time.
 pub(super) fn close_in_time(worker: &Rc<Worker>, socket: &Rc<Socket>) {
     if socket.phase() != Phase::Closing {
         return;
     }
-    // A socket that ends earlier gives its place back at once.
+    // A socket that closes earlier releases its slot immediately.
     let (spawner, worker, socket) = (worker, Rc::clone(worker), Rc::downgrade(socket));
     spawner.spawn("close", async move {
         tokio::time::sleep(LINGER).await;

@@ -1,5 +1,4 @@
-//! What the log says of clients: who is not let in and why, what they have no right to, and, in Mosquitto's
-//! words, who has come.
+//! Logs rejected clients, ACL denials and, in Mosquitto's format, new connections.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -13,17 +12,17 @@ use broker_process::telemetry::LineLimit;
 use broker_services::audit::{self, Attempt, Refused};
 
 static REFUSED: LineLimit = LineLimit::new("more clients were refused");
-static READERS: LineLimit = LineLimit::new("more clients had trouble with a stream");
-static DENIED: LineLimit = LineLimit::new("more clients lacked a right");
+static READERS: LineLimit = LineLimit::new("more clients had stream read problems");
+static DENIED: LineLimit = LineLimit::new("more clients were not authorised");
 
-/// A client chooses its names, before any login, and must not fill the log with them.
+/// Unauthenticated clients choose their names, and must not flood the log with them.
 const NAME_BYTES_MAX: usize = 512;
 
 fn shortened(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
 }
 
-/// Says who is not let in, and why.
+/// Logs a rejected client and the reason.
 pub(super) fn tell_refused(
     address: Option<SocketAddr>,
     client_id: Option<&ClientId>,
@@ -50,7 +49,7 @@ pub(super) fn tell_refused(
     }
 }
 
-/// Says who lacks the right to what it tries: its address, Client Identifier and user.
+/// Logs an ACL denial with the client's address, client ID and username.
 pub(super) fn tell_denied(
     address: Option<SocketAddr>,
     client_id: &ClientId,
@@ -72,7 +71,8 @@ pub(super) fn tell_denied(
         let what = match action {
             Action::Publish => "client may not publish to this topic",
             Action::Replay => {
-                "client may not replay this topic filter: give it the right to replay, or set policy.allow_replay on a broker without rights"
+                "client may not replay this topic filter: grant it the replay permission, or set \
+                 policy.allow_replay on a broker without ACLs"
             }
             _ => "client may not subscribe to this topic filter",
         };
@@ -81,15 +81,15 @@ pub(super) fn tell_denied(
     }
 }
 
-/// Says why a client does not get all of a stream.
+/// Logs why a client does not receive all of a stream.
 pub(super) fn tell_of_reader(client_id: &ClientId, filter: &str, reason: &str) {
     if READERS.allows_one() {
         let (client_id, filter) = (shortened(client_id.as_str()), shortened(filter));
-        tracing::warn!(client_id, filter, reason, "client has trouble with a stream");
+        tracing::warn!(client_id, filter, reason, "client cannot fully read a stream");
     }
 }
 
-/// Says who has come in. The address costs a system call, and the line may be switched off.
+/// Logs a new connection. The address costs a system call, and the line may be disabled.
 pub(super) fn tell_connected(
     address: impl FnOnce() -> Option<SocketAddr>,
     request: &AuthRequest,
@@ -115,15 +115,15 @@ fn connected(address: Option<SocketAddr>, request: &AuthRequest, username: Optio
         let _ = write!(line, ", u'{name}'");
     }
     line.push_str(").");
-    // The client chooses its names, and is to write no lines of its own.
+    // Prevent log injection through client-supplied names.
     line.replace(char::is_control, "?")
 }
 
-/// An address as Mosquitto writes it: without brackets, and one of IPv4 always as such.
+/// Formats an address like Mosquitto: no brackets, and IPv4-mapped addresses as IPv4.
 fn place(address: Option<SocketAddr>) -> String {
     match address {
         Some(address) => format!("{}:{}", address.ip().to_canonical(), address.port()),
-        // A program of this machine, over a socket in the file system.
+        // A local process on a Unix socket.
         None => "localhost:0".to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! The worker's part of `$CONTROL`: it queues commands, and carries out what follows from them.
+//! The worker side of `$CONTROL`: queues commands and executes the resulting actions.
 
 use broker_control::{Failure, refusal, response_topic};
 use broker_core::engine::{ControlMessage, Engine};
@@ -7,7 +7,7 @@ use super::state::Worker;
 use broker_cluster::threads::ControlOrder;
 
 impl Worker {
-    /// Queues a client's commands, or tells the client why not.
+    /// Queues a client's commands, or responds with an error.
     pub(super) fn submit(&self, message: ControlMessage) {
         let Some(queue) = &self.shared.control else { return };
         let (connection, topic) = (message.connection, response_topic(&message.topic));
@@ -18,7 +18,7 @@ impl Worker {
         }
     }
 
-    /// Carries out one order. Its sender may have stopped waiting.
+    /// Executes one action. Its sender may have stopped waiting.
     pub(super) fn obey(&self, engine: &mut Engine, order: ControlOrder) {
         let now = self.now();
         match order {

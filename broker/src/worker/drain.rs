@@ -1,4 +1,4 @@
-//! Moves clients away at a pace, so that they do not arrive elsewhere all at once.
+//! Drains clients at a limited rate, so they do not all reconnect at once.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -7,7 +7,7 @@ use broker_services::pacing::Portions;
 
 use super::state::Worker;
 
-/// The pace that is asked for.
+/// The requested drain rate.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     /// 0: no drain.
@@ -15,8 +15,7 @@ pub(super) struct Pace {
     is_running: Cell<bool>,
 }
 
-/// Starts a drain, changes its pace, or ends it with 0. Whoever comes in while it goes on is moved
-/// away too.
+/// Starts a drain, changes its rate, or stops it with 0. New clients are drained too.
 pub(super) fn set_pace(worker: &Rc<Worker>, clients_per_second: u32) {
     worker.pace.clients_per_second.set(clients_per_second);
     if clients_per_second == 0 || worker.pace.is_running.replace(true) {

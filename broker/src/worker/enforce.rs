@@ -1,4 +1,4 @@
-//! Puts a new policy, its schemas and its extensions into force, in portions between the worker's other work.
+//! Applies a new policy, schemas and extensions, in batches between the worker's other tasks.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,25 +12,25 @@ use broker_cluster::threads::ToHub;
 use broker_kinds::extensions::Loaded;
 use broker_kinds::schemas::Compiled;
 
-/// Rulings that wait for the worker, which takes them in one turn. Further calls wait for room.
+/// Maximum hook results queued for the worker, which handles them in one batch. Others wait.
 const RULINGS_MAX: usize = 256;
 
-/// The policies whose rights hold already, and of which the hub has not heard yet.
+/// Policies whose ACLs are active but not yet confirmed to the hub.
 #[derive(Default)]
 pub(super) struct Enforcing {
-    /// The serials of those for which sessions are still looked at, oldest first.
+    /// Serials of policies whose session scan is in progress, oldest first.
     serials: RefCell<Vec<u64>>,
-    /// The serials of those that wait only for their schemas and extensions, oldest first.
+    /// Serials of policies that await only their schemas and extensions, oldest first.
     swept: RefCell<Vec<u64>>,
     /// The newest policy.
     policy: RefCell<Option<Arc<Policy>>>,
-    /// The schemas of the engine's gate.
+    /// The schemas that the engine validates with.
     schemas: RefCell<Arc<Compiled>>,
-    /// The extensions of its hooks.
+    /// The extensions behind the engine's hooks.
     pub(super) extensions: RefCell<Arc<Loaded>>,
 }
 
-/// Gives the engine a new gate whenever the schemas change.
+/// Replaces the engine's validator whenever the schemas change.
 pub(super) async fn follow_schemas(worker: Rc<Worker>) {
     let mut changes = worker.shared.schemas.watch();
     loop {
@@ -44,7 +44,7 @@ pub(super) async fn follow_schemas(worker: Rc<Worker>) {
     }
 }
 
-/// Gives the engine new hooks whenever the extensions change, and the rulings that they have left open.
+/// Replaces the engine's hooks when extensions change, and delivers deferred hook results.
 pub(super) async fn follow_extensions(worker: Rc<Worker>) {
     let (mut changes, mut taken) = (worker.shared.extensions.watch(), Vec::new());
     let (rulings, mut queue) = mpsc::channel(RULINGS_MAX);
@@ -70,8 +70,8 @@ pub(super) async fn follow_extensions(worker: Rc<Worker>) {
 }
 
 impl Worker {
-    /// Holds every session to the policy, and tells the hub when that is done. Sockets, messages of
-    /// other threads and timers have their turn meanwhile.
+    /// Rechecks every session against the policy, then notifies the hub. Sockets, inter-thread
+    /// messages and timers are served meanwhile.
     pub(super) fn enforce(self: &Rc<Self>, policy: Arc<Policy>) {
         let serial = policy.serial();
         self.shared.tls.revoked().follow(&policy);
@@ -85,7 +85,7 @@ impl Worker {
         };
         match is_going_on {
             false => self.report_enforced(),
-            // Otherwise a task is at it, and goes on with this one.
+            // Otherwise a running task picks up this policy.
             true if is_first => {
                 let worker = Rc::clone(self);
                 self.spawn("policy", async move {
@@ -101,7 +101,7 @@ impl Worker {
         }
     }
 
-    /// Looks at some more sessions and certificates; `false` when all are done.
+    /// Checks the next batch of sessions and certificates; `false` when done.
     fn continue_enforcing(&self) -> bool {
         let has_sessions = self.engine.borrow_mut().continue_policy(self.now());
         self.flush.set();

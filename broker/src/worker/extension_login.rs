@@ -1,4 +1,4 @@
-//! Extensions as a source of identity: by password, certificate or AUTH, and the topics of their users.
+//! Extensions as identity providers: password, certificate and AUTH logins, and topic access.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -25,30 +25,30 @@ use super::socket::{Phase, Socket};
 use super::state::Worker;
 use broker_kinds::extensions::{Conclusion, Outcome, refusal};
 
-/// A client's next Authentication Data go here.
+/// Receives the client's next Authentication Data.
 type NextStep = oneshot::Sender<Box<[u8]>>;
 
-/// The connections whose logins extensions look after.
+/// The connections authenticated by extensions.
 #[derive(Default)]
 pub(super) struct ExtensionLogins(RefCell<HashMap<ConnectionId, Login>>);
 
 #[derive(Default)]
 struct Login {
     step: Option<NextStep>,
-    /// When it ends. Another exchange may move that.
+    /// The login's expiry, which re-authentication may change.
     end: watch::Sender<Option<Instant>>,
 }
 
-/// A user whom an extension has let in.
+/// A user authenticated by an extension.
 pub(super) struct Admitted {
     pub(super) extension: String,
     /// As sessions store it.
     pub(super) username: Arc<str>,
-    /// Whether the extension decides about the user's topics.
+    /// Whether the extension authorises the user's topics.
     pub(super) is_asked: bool,
 }
 
-/// What a client that is not let in is told.
+/// The reason code and text for a rejected client.
 pub(super) type Refusal = (ReasonCode, Sensitive);
 
 impl ExtensionLogins {
@@ -63,7 +63,7 @@ impl ExtensionLogins {
         }
     }
 
-    /// Sets the end of a login by the answer's lifetime.
+    /// Sets the login's expiry from the lifetime in the response.
     fn renew(&self, connection: ConnectionId, answer: &Event) -> watch::Receiver<Option<Instant>> {
         let lifetime = answer.number(Number::Lifetime).map(Duration::from_secs);
         let mut logins = self.0.borrow_mut();
@@ -90,7 +90,7 @@ impl Worker {
         Some(event)
     }
 
-    /// The question to the extensions about a CONNECT; `None` if they have no say in it.
+    /// The authentication event for a CONNECT; `None` if extensions do not apply.
     #[inline]
     pub(super) fn login_event(
         &self,
@@ -112,7 +112,7 @@ impl Worker {
         Some(event)
     }
 
-    /// Asks the extensions, if there is a question. `otherwise` holds if none knows the client.
+    /// Queries the extensions, if applicable. Uses `otherwise` if none recognises the client.
     pub(super) fn ask_extensions(
         self: &Rc<Self>,
         socket: &Socket,
@@ -143,7 +143,7 @@ impl Worker {
         });
     }
 
-    /// An exchange of AUTH packets with a method that only an extension can know.
+    /// Starts an AUTH exchange for a method that is not built in.
     pub(super) fn begin_extension_exchange(
         self: &Rc<Self>,
         id: ConnectionId,
@@ -161,14 +161,14 @@ impl Worker {
                 Some(Ok(proved)) => worker.go_on(id, proved),
                 Some(Err(refusal)) => worker.turn_away(id, &refusal),
                 None => {
-                    let text = "no extension knows this authentication method on this listener";
+                    let text = "no extension supports this authentication method on this listener";
                     worker.turn_away(id, &(ReasonCode::BadAuthenticationMethod, text.into()));
                 }
             }
         });
     }
 
-    /// `None`: no extension knows the method, or the client has gone.
+    /// `None` if no extension supports the method or the client disconnected.
     async fn exchange(
         self: &Rc<Self>,
         id: ConnectionId,
@@ -201,7 +201,7 @@ impl Worker {
         };
         let (socket, data) =
             (self.open_socket(id)?, event.get(Field::Reply).unwrap_or_default().into());
-        // Only the name of a client that is in has a source.
+        // Only an authenticated client's name includes a provider.
         if let Some((username, before)) =
             username.as_ref().and_then(|it| Some((it, OutsideUser::of(it)?)))
         {
@@ -222,7 +222,7 @@ impl Worker {
         Some(Ok(ExchangeOutcome::Proved { username, data }))
     }
 
-    /// The user whom the extensions have let in; `None` if none knows the client.
+    /// The user that the extensions authenticated; `None` if none recognises the client.
     async fn admitted(
         &self,
         connection: ConnectionId,
@@ -253,7 +253,7 @@ impl Worker {
         Some(match username {
             Err(why) => Err((
                 ReasonCode::NotAuthorized,
-                format!("extension {name} lets it in, but {why}").into(),
+                format!("extension {name} accepted the client, but {why}").into(),
             )),
             Ok(username) => {
                 let admitted = Admitted { extension: name.to_owned(), username, is_asked };
@@ -262,7 +262,7 @@ impl Worker {
         })
     }
 
-    /// Answers the engine's questions about the user's topics, and ends the connection with its login.
+    /// Serves topic authorisation requests, and disconnects when the login expires.
     fn look_after(
         self: &Rc<Self>,
         socket: &Socket,

@@ -1,4 +1,4 @@
-//! The topics of the users whom an extension has let in: its hook `authorise` decides where no rule does.
+//! Topic authorisation for extension users: the `authorise` hook decides if no ACL matches.
 
 use std::rc::Rc;
 
@@ -16,11 +16,11 @@ use super::socket::Socket;
 use super::state::Worker;
 use broker_kinds::extensions::Outcome;
 
-/// How long an answer holds that names no lifetime.
+/// Default lifetime of a decision.
 const LIFETIME_SECONDS: u32 = 60;
 
 impl Worker {
-    /// Adds the right to the will to the user's name, since other brokers may have to publish it.
+    /// Encodes the will permission in the stored username, since other brokers may publish it.
     pub(super) async fn with_will(
         &self,
         connection: ConnectionId,
@@ -44,7 +44,7 @@ impl Worker {
         Ok(user)
     }
 
-    /// Has the engine ask. What it returns answers the questions, until the connection must end.
+    /// Enables authorisation requests. The future serves them until the connection must close.
     pub(super) fn serve_rights(
         self: &Rc<Self>,
         socket: &Socket,
@@ -66,7 +66,7 @@ impl Worker {
                 for topic in topics {
                     match worker.authorise(connection, &client_id, &user, (action, topic)).await {
                         Some(answer) => answers.push(answer),
-                        // A refusal in place of an answer would lose a message.
+                        // Treating the failure as a denial would lose a message.
                         None => return LoginEnd::Unconfirmed,
                     }
                 }

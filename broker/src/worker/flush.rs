@@ -1,4 +1,4 @@
-//! The end of a pass: effects are carried out, sockets written, batches sent.
+//! Ends an event-loop iteration: executes engine effects, writes sockets and sends batches.
 
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ struct Pass {
     touched: Vec<ConnectionId>,
 }
 
-/// Ends passes for as long as it is polled.
+/// Flushes after each iteration, until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
     let mut pass = Pass::default();
     loop {
@@ -46,7 +46,7 @@ impl Worker {
             for effect in pass.effects.drain(..) {
                 self.carry_out(effect);
             }
-            // Effects first: what they append goes out with the same write.
+            // Effects first, so their output joins the same write.
             if has_effects {
                 continue;
             }
@@ -74,7 +74,7 @@ impl Worker {
         self.end_pass();
     }
 
-    /// Writes what the engine and TLS hold for the socket, as far as it goes without waiting.
+    /// Writes the socket's pending engine and TLS output without blocking.
     pub(super) fn write(self: &Rc<Self>, socket: &Rc<Socket>) {
         if socket.phase() == Phase::Gone || socket.awaits_room.get() {
             return;
@@ -95,7 +95,7 @@ impl Worker {
             match written {
                 Ok(0) => {}
                 Ok(bytes) => {
-                    // The first that a client is told is whether it is in.
+                    // The first packet to a client is its authentication result.
                     socket.place.waits_for_client();
                     socket.bytes_out.update(|sum| sum + bytes as u64);
                     self.engine.borrow_mut().output_written(self.now(), connection, bytes);
@@ -185,7 +185,7 @@ impl Worker {
         }
     }
 
-    /// Gives a client's Authentication Data to whoever leads its exchange.
+    /// Passes a client's Authentication Data to the handler of its exchange.
     fn take_data(self: &Rc<Self>, connection: ConnectionId, data: Box<[u8]>) {
         match self.extension_logins.take_step(connection) {
             Some(step) => drop(step.send(data)),
@@ -222,7 +222,7 @@ impl Worker {
         self.ask_extensions(&socket, request, decision, login);
     }
 
-    /// Carries out a decision that rests on the broker's own records.
+    /// Applies a decision based on built-in users.
     pub(super) fn follow(
         self: &Rc<Self>,
         connection: ConnectionId,
@@ -263,7 +263,7 @@ impl Worker {
         }
         let Ok(verified) = self.shared.passwords.verify(hash, password) else {
             counters.authentication_shed();
-            let reason = "the broker is busy with other clients' passwords";
+            let reason = "the broker is busy verifying other passwords";
             let username = request.username.as_deref().map(|name| self.shown(name));
             self.note_refused(connection, None, username, reason.into());
             let reason_code = ReasonCode::ServerBusy;
@@ -272,7 +272,7 @@ impl Worker {
         counters.password_verified();
         let worker = Rc::clone(self);
         self.spawn("password", async move {
-            // No answer: the verification failed, or the process ends.
+            // No result means that verification failed or the process is stopping.
             if verified.await.unwrap_or(false) {
                 worker.accept(connection, &request, accepted);
             } else {
@@ -297,7 +297,7 @@ impl Worker {
         );
     }
 
-    /// A refused User Name for the log. A valid token is refused too while its service is down.
+    /// Redacts a rejected username. Valid tokens are also rejected while their provider is down.
     pub(super) fn shown<'a>(&self, username: &'a str) -> &'a str {
         let may_be_token = self.shared.logins.takes_any_name_as_token()
             && self.engine.borrow().policy().client(username).is_none();
@@ -313,7 +313,7 @@ impl Worker {
         self.tell_of_refusal(connection, Some(&request.client_id), username, why);
     }
 
-    /// The client is who it says: it comes in if its user may have a connection more.
+    /// Accepts an authenticated client if its user's connection quota allows.
     pub(super) fn accept(
         &self,
         connection: ConnectionId,
@@ -322,7 +322,7 @@ impl Worker {
     ) {
         let Some(socket) = self.socket(connection) else { return };
         let client_id = &request.client_id;
-        tracing::debug!(address = self.address(connection), %client_id, "client has proved itself");
+        tracing::debug!(address = self.address(connection), %client_id, "client authenticated");
         let outcome = match &outcome {
             AuthOutcome::Accepted { username: Some(username), .. }
                 if name_of(Some(username)).is_some()
@@ -341,7 +341,7 @@ impl Worker {
         self.answer(connection, outcome);
     }
 
-    /// Whether this user may have the connection beside the others.
+    /// Whether this user may open another connection.
     pub(super) fn may_enter(
         &self,
         socket: &Socket,
@@ -359,11 +359,10 @@ impl Worker {
     }
 }
 
-/// Says that a client loses messages; the engine or the state has it said once until the queue has
-/// been empty.
+/// Logs that a client is losing messages. Triggered once until its queue has emptied.
 pub(super) fn tell_dropping(client_id: &ClientId) {
     tracing::warn!(
         client = client_id.as_str(),
-        "messages to this client are dropped: more come than it takes, and its queue is full"
+        "messages to this client are dropped: its queue is full"
     );
 }

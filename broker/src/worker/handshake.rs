@@ -1,4 +1,4 @@
-//! Handshakes: a proxy's header, TLS and WebSocket. Those of TLS take [turns](super::turns).
+//! PROXY protocol, TLS and WebSocket handshakes. TLS handshakes are [scheduled](super::turns).
 
 use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
@@ -20,14 +20,13 @@ const HANDSHAKE_RECORD: u8 = 22;
 /// WebSocket subprotocols, the one that is preferred first.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
-/// A client after its handshakes: its transport, and what its certificate says of it.
+/// The handshake result: the transport and the client's certificate identity.
 type Greeted = (Transport, ConnectionOrigin, Option<Box<OutsideCertificate>>);
 
-/// Shakes hands with a client that has just connected: the proxy's header, TLS and WebSocket, as
-/// far as the listener has them.
+/// Runs the PROXY protocol, TLS and WebSocket handshakes that the listener requires.
 ///
 /// # Errors
-/// The client breaks off, or does not speak what the listener expects.
+/// The client disconnects or uses the wrong protocol.
 pub(super) async fn shake_hands(
     worker: &Worker,
     mut stream: Stream,
@@ -36,7 +35,7 @@ pub(super) async fn shake_hands(
     place: &mut ConnectionPermit,
     time: &ClientTime,
 ) -> std::io::Result<Greeted> {
-    // Nothing is set up for a client that says nothing.
+    // Allocate nothing until the client sends data.
     first_byte(&stream).await?;
     let mut origin = ConnectionOrigin::default();
     if listener.proxy_protocol {
@@ -44,7 +43,7 @@ pub(super) async fn shake_hands(
         let proxied = read_header(&mut stream, needs_client).await?;
         match proxied.address {
             Some(client) => place.is_of_proxy(client),
-            // A health check ends here, and is no client without TLS.
+            // A health check ends here, and is not reported as a non-TLS client.
             None if listener.proxy_tls => first_byte(&stream).await?,
             None => {}
         }
@@ -55,7 +54,7 @@ pub(super) async fn shake_hands(
             first_byte(&stream).await?;
         }
     }
-    // The state of TLS and WebSocket takes kilobytes. It is boxed, so that those who wait hold none.
+    // TLS and WebSocket state takes kilobytes. Box it, so queued clients hold none.
     if !listener.protocol.is_tls() {
         let (stream, websocket) = Box::pin(upgrade(worker, stream, listener)).await?;
         return Ok((Transport::new(stream.try_into()?, None, websocket), origin, None));
@@ -66,7 +65,7 @@ pub(super) async fn shake_hands(
     Box::pin(secure(worker, stream, id, listener, &who)).await
 }
 
-/// The TLS handshake of a client whose turn has come, and WebSocket's within it.
+/// Runs a scheduled TLS handshake, then any WebSocket upgrade.
 async fn secure(
     worker: &Worker,
     stream: Stream,
@@ -94,7 +93,7 @@ async fn secure(
     Ok((Transport::new(stream.try_into()?, Some(tls), websocket), origin, issuers.outside))
 }
 
-/// Waits for the first byte, and leaves it where it is.
+/// Waits for the first byte without consuming it.
 ///
 /// # Errors
 /// [`NothingCame`]: the connection ended before it.
@@ -108,8 +107,8 @@ async fn first_byte(stream: &Stream) -> std::io::Result<()> {
     }
 }
 
-/// Ready when a client has begun a TLS handshake and then closed, so that it can't finish it. One that has
-/// sent something else gets its turn, and the log says what was wrong.
+/// Resolves if the client starts a TLS handshake and then closes. A client that sent other data is
+/// still scheduled, so that its error is logged.
 async fn left_after_hello(stream: &Stream) {
     if let Stream::Tcp(tcp) = stream {
         stream.closed().await;
@@ -121,8 +120,7 @@ async fn left_after_hello(stream: &Stream) {
     std::future::pending().await
 }
 
-/// Answers a WebSocket's opening handshake, where the listener is for them.
-/// Spec: MQTT 5.0 section 6, RFC 6455 section 4.
+/// Performs the upgrade on a WebSocket listener. Spec: MQTT 5.0 section 6, RFC 6455 section 4.
 async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
     worker: &Worker,
     stream: S,
@@ -135,7 +133,7 @@ async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
     let answer = |request: &Request, response: Response| {
         if !is_from_page(request, &listener.websocket_origins) {
             worker.handle.counters.origin_refused();
-            let text = "pages of this origin may not connect: websocket_origins has others\n";
+            let text = "this origin is not listed in websocket_origins\n";
             return Err(refusal(StatusCode::FORBIDDEN, text));
         }
         choose_subprotocol(request, response)
@@ -145,9 +143,9 @@ async fn upgrade<S: AsyncRead + AsyncWrite + Unpin>(
     Ok((stream, Some(Box::default())))
 }
 
-/// Whether a request is of one of these pages, where some are named. What is not a browser names
-/// none, and could name any: only users' browsers need to be kept from other pages' will.
-/// Source: RFC 6455 section 10.2.
+/// Checks the request's origin against the allowlist, if any. Non-browser clients send none and
+/// could forge any, so this only protects browsers from cross-site requests. Source: RFC 6455
+/// section 10.2.
 fn is_from_page(request: &Request, pages: &[String]) -> bool {
     let Some(origin) = request.headers().get(ORIGIN) else { return true };
     pages.is_empty()

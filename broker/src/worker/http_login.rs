@@ -1,4 +1,4 @@
-//! Judges a request to Mosquitto's HTTP API as a worker judges a client of the same listener.
+//! Authenticates and authorises Mosquitto HTTP API requests like MQTT clients of the listener.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use broker_cluster::meta::MetaGroup;
 use broker_cluster::threads::ListenerId;
 use broker_services::login::{Login, Logins, PasswordPool};
 
-/// What a request shows in `Authorization`.
+/// Credentials from the `Authorization` header.
 pub(crate) struct Credentials {
     pub(crate) username: Arc<str>,
     pub(crate) password: Zeroizing<Vec<u8>>,
@@ -28,7 +28,7 @@ impl Credentials {
     }
 }
 
-/// The users, and what verifies their passwords.
+/// The users and their password verifiers.
 pub(crate) struct HttpLogins {
     meta: MetaGroup,
     passwords: Arc<PasswordPool>,
@@ -47,7 +47,7 @@ impl HttpLogins {
     /// Whether the caller may receive `topic`.
     ///
     /// # Errors
-    /// Why it can't log in.
+    /// Authentication failed.
     pub(crate) async fn may_read(
         &self,
         id: ListenerId,

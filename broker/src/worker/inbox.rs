@@ -1,4 +1,4 @@
-//! What other threads tell the worker.
+//! Handles messages from other threads to the worker.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,23 +14,23 @@ use super::state::Worker;
 use broker_cluster::threads::{ToHub, ToWorker};
 use broker_process::wakes::gathered;
 
-/// Messages taken at a time, before the sockets get their turn.
+/// Messages handled before yielding to the sockets.
 const MESSAGES_PER_TURN: usize = 64;
 
-/// Bytes of other threads' messages delivered before what came of them is written: as much as a pass
-/// reads from sockets, for the same reason.
+/// Bytes delivered from other threads before a flush. Equals the socket read budget per iteration,
+/// for the same reason.
 const BYTES_PER_TURN: usize = 512 * 1024;
 
 /// Clients that a stopping worker disconnects before it writes to them.
 const CLIENTS_PER_TURN: usize = 1_024;
 
-/// The pace at which it does so while the cluster keeps wills of theirs.
+/// The disconnect rate while those clients have replicated wills.
 const LEAVE_CLIENTS_PER_SECOND: u32 = 40_000;
 
-/// How often a stopping worker looks whether its clients are gone.
+/// How often a stopping worker checks whether its clients are gone.
 const STOP_POLL: Duration = Duration::from_millis(5);
 
-/// Takes messages until it is told to stop or nobody can send any more.
+/// Handles messages until stopped or until all senders are dropped.
 pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>) {
     let mut messages = Vec::with_capacity(MESSAGES_PER_TURN);
     loop {
@@ -57,7 +57,7 @@ pub(super) async fn run(worker: Rc<Worker>, mut inbox: mpsc::Receiver<ToWorker>)
     }
 }
 
-/// What a message may add to the output of one client.
+/// The most bytes that a message can add to one client's output.
 fn delivered_bytes(message: &ToWorker) -> usize {
     match message {
         ToWorker::Deliver { batch } => batch.len(),
@@ -67,7 +67,7 @@ fn delivered_bytes(message: &ToWorker) -> usize {
     }
 }
 
-/// Tells every client, and waits until they are gone or the time is up.
+/// Disconnects every client and waits for them to close, with a timeout.
 async fn stop(worker: &Rc<Worker>) {
     worker.is_stopping.set(true);
     worker.engine.borrow_mut().leave_wills();
@@ -84,12 +84,12 @@ async fn stop(worker: &Rc<Worker>) {
     };
     if tokio::time::timeout(STOP_TIMEOUT, gone).await.is_err() {
         let left = worker.socket_count();
-        tracing::warn!(worker = worker.id().0, left, "clients did not take their DISCONNECT");
+        tracing::warn!(worker = worker.id().0, left, "clients did not read their DISCONNECT");
     }
 }
 
 impl Worker {
-    /// Takes one message; `true` when it is the last one.
+    /// Handles one message; `true` if it is the last.
     fn take(self: &Rc<Self>, message: ToWorker) -> bool {
         let now = self.now();
         let mut engine = self.engine.borrow_mut();
@@ -104,7 +104,7 @@ impl Worker {
             ToWorker::Claimed { connection, outcome } => engine.claimed(now, connection, outcome),
             ToWorker::TakeOver { client_id, claim, clean_start, reply } => {
                 let session = engine.hand_over(now, &client_id, claim, clean_start);
-                // Who asked may have given up; then the session is lost, as the claim rules say.
+                // If the requester gave up, the session is lost, as the claim protocol specifies.
                 let _ = reply.send(session);
             }
             ToWorker::InterestUpdate { update, table, changes } => {

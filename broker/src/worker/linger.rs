@@ -1,7 +1,7 @@
-//! Sockets that the engine has forgotten, and that wait for their clients to close.
+//! Lingering close: sockets that the engine has released wait for the client to close.
 //!
-//! They are still read, so that the client gets what was written last: closing a socket with unread bytes
-//! makes the kernel throw away what it has not sent.
+//! They are still read, so the client receives the final output: closing a socket with unread input
+//! makes the kernel discard unsent data.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,10 +15,10 @@ use super::signal::Signal;
 use super::socket::Socket;
 use super::state::Worker;
 
-/// How long a client has to take its last bytes, and then to close.
+/// Time allowed for a client to read its final output, and then to close.
 pub(super) const LINGER: Duration = Duration::from_millis(1_000);
 
-/// Each keeps its place among the broker's connections, which bounds them.
+/// Lingering sockets. Each keeps its connection slot, which bounds their number.
 #[derive(Default)]
 pub(super) struct Lingering {
     sockets: RefCell<BTreeMap<Token, Rc<Socket>>>,
@@ -47,7 +47,7 @@ impl Lingering {
     }
 }
 
-/// Closes the sockets whose time is up, for as long as it is polled.
+/// Closes sockets as their deadlines pass, until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
     let lingering = &worker.lingering;
     loop {

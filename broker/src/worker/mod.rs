@@ -1,10 +1,9 @@
-//! A worker: one thread, one engine, and the sockets of its clients.
+//! A worker: one thread with one engine and its clients' sockets.
 //!
-//! Layer: above core, node and tls; below run. IO; knows no MQTT: bytes go into the engine and come
-//! out of it. A pass of the worker is: the sockets that have bytes are read one after the other into
-//! a shared buffer and the engine appends what follows to the output of whoever it concerns; then
-//! the flush task, woken once, writes each touched socket once and hands each destination one
-//! batch. One task reads all sockets that were woken, so the flush comes after them.
+//! Layer: above core, node and tls; below run. IO only: the engine handles MQTT. In each event-loop
+//! iteration, readable sockets are read into a shared buffer and the engine appends output for the
+//! recipients. The flush task, woken once, then writes each affected socket once and sends one
+//! batch per destination. A single task reads all ready sockets, so the flush runs after them.
 
 mod authentication;
 mod connection;
@@ -65,41 +64,41 @@ pub(crate) use http::basic_credentials;
 pub(crate) use http_login::{Credentials, HttpLogins};
 use state::Worker;
 
-/// From the request to stop until the thread ends, whatever the clients do.
+/// Deadline for the thread to stop, regardless of client behaviour.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What all workers of a broker have in common.
+/// State shared by all workers of a broker.
 #[derive(Clone)]
 pub struct WorkerShared {
     /// The process's clock.
     pub clock: Clock,
-    /// Limits of the engine; the seed and the number are each worker's own.
+    /// Engine limits. Each worker sets its own seed and index.
     pub engine: EngineConfig,
     /// The listeners, in the order of their [`broker_cluster::threads::ListenerId`].
     pub listeners: Arc<[Listener]>,
     /// TLS configurations in use.
     pub tls: Arc<TlsStore>,
-    /// Verifies costly passwords.
+    /// Verifies expensive password hashes.
     pub passwords: Arc<PasswordPool>,
-    /// Sources of identity.
+    /// Identity providers.
     pub logins: Arc<Logins>,
-    /// Quotas and counters of publishing by HTTP.
+    /// HTTP publishing quotas and counters.
     pub http: Arc<HttpShared>,
-    /// What the salts of users who are not there follow from.
+    /// The secret from which salts for unknown users are derived.
     pub secret: SharedSecret,
-    /// The rights to enforce until the hub sends others.
+    /// The policy to enforce until the hub sends an update.
     pub policy: Arc<Policy>,
-    /// The schemas to check messages by.
+    /// The active schemas.
     pub schemas: broker_kinds::schemas::InForce,
-    /// The extensions to ask.
+    /// The active extensions.
     pub extensions: broker_kinds::extensions::InForce,
     /// The retained messages.
     pub retained: Arc<dyn RetainedSource>,
-    /// The durable sessions; `None` where sessions live in the workers' memory alone.
+    /// The durable sessions; `None` if sessions are in-memory only.
     pub sessions: Option<Arc<ReplicatedState>>,
     /// Holds the queues of rules and bridges, wherever the sessions live.
     pub feeds: Arc<ReplicatedState>,
-    /// Takes commands below `$CONTROL`; `None` where none is served.
+    /// The `$CONTROL` command queue; `None` if disabled.
     pub control: Option<ControlQueue>,
     /// The hub's queue.
     pub hub: mpsc::Sender<ToHub>,
@@ -107,11 +106,11 @@ pub struct WorkerShared {
     pub workers: Arc<[WorkerHandle]>,
 }
 
-/// Starts the worker that `handle` stands for; `inbox` is the other end of its queue. The thread ends
-/// when it is told to stop, and with an error when one of its tasks has failed.
+/// Starts the worker for `handle`, whose queue `inbox` receives. The thread exits on request, or
+/// with an error if one of its tasks fails.
 ///
 /// # Errors
-/// The system gives no thread.
+/// The thread cannot be spawned.
 pub fn start(
     shared: WorkerShared,
     handle: WorkerHandle,
@@ -161,12 +160,12 @@ async fn run(
     }
 }
 
-/// A number that tells this worker's random choices from those of all others.
+/// Generates a per-worker random seed.
 fn seed() -> std::io::Result<u64> {
     use ring::rand::SecureRandom as _;
     let mut bytes = [0; 8];
     ring::rand::SystemRandom::new()
         .fill(&mut bytes)
-        .map_err(|_| std::io::Error::other("the system gives no random bytes"))?;
+        .map_err(|_| std::io::Error::other("cannot generate random bytes"))?;
     Ok(u64::from_be_bytes(bytes))
 }

@@ -1,5 +1,5 @@
-//! What a worker has to say to one other thread: sent at once where there is room, kept in order
-//! where there is none. Nothing is dropped; the worker reads no socket while anything waits here.
+//! Ordered, lossless sending from a worker to another thread. Messages queue here while the channel
+//! is full, and the worker reads no sockets until they are sent.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -9,8 +9,8 @@ use tokio::sync::mpsc::error::TrySendError;
 
 use super::signal::Signal;
 
-/// A queue in front of a bounded channel. Its length is bounded by what one pass of the worker can
-/// produce, since the next pass reads nothing.
+/// An overflow queue for a bounded channel. It holds at most one iteration's output, because the
+/// next iteration reads nothing.
 #[derive(Debug)]
 pub(super) struct Outbox<T> {
     channel: mpsc::Sender<T>,
@@ -23,7 +23,7 @@ impl<T> Outbox<T> {
         Self { channel, waiting: RefCell::default(), has_work: Signal::default() }
     }
 
-    /// Sends, or queues behind what waits.
+    /// Sends the message, or queues it behind pending ones.
     pub(super) fn push(&self, message: T) {
         let mut waiting = self.waiting.borrow_mut();
         if !waiting.is_empty() {
@@ -31,7 +31,7 @@ impl<T> Outbox<T> {
             return;
         }
         match self.channel.try_send(message) {
-            // A receiver that is gone has stopped with the process: nobody misses the message.
+            // The receiver closes only at shutdown, so the message can be dropped.
             Ok(()) | Err(TrySendError::Closed(_)) => {}
             Err(TrySendError::Full(message)) => {
                 waiting.push_back(message);
@@ -40,12 +40,12 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// How many messages wait for room.
+    /// The number of queued messages.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.borrow().len()
     }
 
-    /// Sends what waits as there is room; calls `emptied` each time nothing is left.
+    /// Sends queued messages as capacity allows; calls `emptied` whenever the queue empties.
     pub(super) async fn run(&self, emptied: impl Fn()) {
         loop {
             self.has_work.wait().await;

@@ -1,4 +1,4 @@
-//! Lets the users of sources of identity in, and disconnects them when their logins end.
+//! Authenticates users with identity providers, and disconnects them when their logins end.
 
 use std::rc::Rc;
 
@@ -18,8 +18,8 @@ use broker_services::login::Login;
 static ENDED: LineLimit = LineLimit::new("more logins have ended");
 
 impl Worker {
-    /// Asks the sources. If none knows the client, the extensions are asked, and then `otherwise` holds. The engine's connect time-out
-    /// bounds the wait.
+    /// Queries the identity providers, then the extensions. Uses `otherwise` if none recognises the
+    /// client. The engine's connect timeout bounds the wait.
     pub(super) fn ask_sources(
         self: &Rc<Self>,
         socket: &Socket,
@@ -34,7 +34,7 @@ impl Worker {
             password: password.map(|password| Zeroizing::new(password.into_vec())),
             access: None,
         };
-        // A slow source must not keep the listeners from accepting other clients.
+        // A slow provider must not stop the listeners from accepting other clients.
         socket.place.waits_for_client();
         let (worker, connection, listener) = (Rc::clone(self), socket.connection, socket.listener);
         self.spawn_login(socket, async move {
@@ -57,7 +57,7 @@ impl Worker {
         });
     }
 
-    /// Answers the CONNECT of an outside user.
+    /// Completes an external user's CONNECT.
     pub(super) fn admit(
         self: &Rc<Self>,
         socket: &Socket,

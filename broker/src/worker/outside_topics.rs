@@ -1,4 +1,4 @@
-//! Outside users whose source decides about their topics: the will, and the engine's questions.
+//! Per-topic authorisation by an identity provider, including the will topic.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -17,27 +17,27 @@ use super::state::Worker;
 use broker_cluster::threads::ListenerId;
 use broker_services::login::{Login, TopicChecks};
 
-/// The engine has one open question for each direction of a connection, so the queue is never full.
+/// The engine has at most one pending request per direction, so the queue never overflows.
 pub(super) const QUESTIONS_MAX: usize = 2;
 
 type Question = (Action, Vec<Box<str>>);
 
-/// The engine's questions about one connection.
+/// Sends the engine's authorisation requests for one connection.
 pub(super) type Questions = Sender<Question>;
 
-/// Who decides about the topics of one connection.
+/// The topic authoriser of one connection.
 pub(super) struct Topics {
-    /// The login's name, with the right to the will if there is one.
+    /// The stored username, including any will permission.
     pub(super) stored_name: Arc<str>,
     grants: Option<Grants>,
     checks: Option<TopicChecks>,
-    /// The answer that the will rests on.
+    /// The decision that authorised the will.
     will: Option<TopicAnswer>,
 }
 
 impl Worker {
-    /// Decides about the will, which other brokers may have to publish. `None`: the user's name holds
-    /// all its rights.
+    /// Authorises the will, which other brokers may publish. `None` if the stored username already
+    /// encodes all permissions.
     pub(super) async fn topics_of(
         &self,
         connection: ConnectionId,
@@ -80,7 +80,7 @@ impl Worker {
         Ok(Some(topics))
     }
 
-    /// Has the engine ask. What it returns answers the questions, until the connection must end.
+    /// Enables authorisation requests. The future serves them until the connection must close.
     pub(super) fn serve_topics(
         self: &Rc<Self>,
         socket: &Socket,
@@ -118,7 +118,7 @@ impl Worker {
                     Ok(answer) => answers.push(answer),
                     Err(end) => return end,
                 }
-                // Cached answers come without a wait, and a SUBSCRIBE may have many filters.
+                // Cache hits do not yield, and a SUBSCRIBE may have many filters.
                 tokio::task::consume_budget().await;
             }
             self.engine.borrow_mut().answered(self.now(), connection, action, answers);
@@ -127,7 +127,7 @@ impl Worker {
         pending().await
     }
 
-    /// Hands a question of the engine to the connection's login.
+    /// Passes an authorisation request to the connection's login task.
     pub(super) fn ask_about_topics(&self, connection: ConnectionId, question: Question) {
         if let Some(socket) = self.socket(connection)
             && let Some(questions) = &*socket.login().questions.borrow()

@@ -1,7 +1,7 @@
-//! Own users whose certificate comes from an outside CA. Pure.
+//! Key pinning for built-in users with certificates from an external CA. Pure.
 //!
-//! Such a CA serves others too, and may give anybody a certificate with any name. So the name alone proves nothing: the
-//! user's record pins the one key that counts.
+//! Such a CA may issue a certificate with any name to anyone, so the name alone is not trusted: the
+//! user's record pins the accepted key.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use broker_policy::RefusalReason;
 use super::authentication::user_of;
 use broker_tls::OutsideCertificate;
 
-/// Makes a certificate with a pinned key the own user's proof in `request`. Returns the certificate if it is left to its
-/// source.
+/// Sets a certificate with a pinned key as the built-in user's credential in `request`. Returns the
+/// certificate if its identity provider must handle it.
 ///
 /// # Errors
-/// The source admits only pinned keys, and this one is not pinned.
+/// The provider accepts only pinned keys, and this key is not pinned.
 pub(super) fn settle(
     realm: Option<&str>,
     request: &mut AuthRequest,
@@ -35,7 +35,7 @@ pub(super) fn settle(
     if !certificate.is_pinned_only() {
         return Ok(Some(certificate));
     }
-    // The cluster's own CA may stand below the same root.
+    // The cluster's own CA may chain to the same root.
     if request.certificate_name.is_some() {
         return Ok(None);
     }

@@ -1,7 +1,7 @@
-//! Watches the sockets of a worker's connections, in an epoll of their own. IO.
+//! Polls a worker's client sockets with a dedicated epoll instance. IO.
 //!
-//! The runtime keeps 256 bytes and a waker for each socket that it watches. So it watches only this epoll,
-//! whose events name their connection. Closing a socket ends its watch.
+//! The runtime needs 256 bytes and a waker per registered socket, so only this epoll is registered;
+//! its events identify the connection. Closing a socket deregisters it.
 
 use std::cell::RefCell;
 use std::io;
@@ -17,7 +17,7 @@ use tokio::net::unix::pipe;
 use super::socket::Input;
 use super::state::Worker;
 
-/// Events taken at a time, before the worker's other tasks get their turn.
+/// Events handled before yielding to the worker's other tasks.
 const EVENTS_MAX: usize = 1_024;
 
 /// An edge-triggered epoll.
@@ -34,18 +34,18 @@ impl Poller {
         Ok(Self { poll: poll.into(), watched: pipe::Receiver::from_owned_fd_unchecked(copy)? })
     }
 
-    /// Reports a socket's input, including what is there already.
+    /// Registers a socket for input, including data already received.
     pub(super) fn watch(&self, socket: RawFd, token: Token) -> io::Result<()> {
         self.poll.borrow().registry().register(&mut SourceFd(&socket), token, Interest::READABLE)
     }
 
-    /// Also reports when a watched socket takes bytes again.
+    /// Also reports when a registered socket becomes writable.
     pub(super) fn watch_room(&self, socket: RawFd, token: Token) -> io::Result<()> {
         let both = Interest::READABLE | Interest::WRITABLE;
         self.poll.borrow().registry().reregister(&mut SourceFd(&socket), token, both)
     }
 
-    /// Waits for events. Says whether more may be there.
+    /// Waits for events. Returns whether more may be pending.
     async fn next(&self, events: &mut Events) -> io::Result<bool> {
         self.watched.readable().await?;
         events.clear();
@@ -64,13 +64,13 @@ impl Poller {
     }
 }
 
-/// Passes events on, also while reading is held back. Ends if the epoll fails.
+/// Dispatches events, even while reading is paused. Returns if epoll fails.
 pub(super) async fn run(worker: Rc<Worker>) {
     let mut events = Events::with_capacity(EVENTS_MAX);
     loop {
         let has_more = match worker.poller.next(&mut events).await {
             Ok(has_more) => has_more,
-            Err(error) => return tracing::error!(%error, "sockets can't be watched"),
+            Err(error) => return tracing::error!(%error, "cannot poll sockets"),
         };
         events.iter().for_each(|event| take(&worker, event));
         if has_more {

@@ -1,7 +1,7 @@
-//! The header that a proxy puts in front of a connection to say where the client is. IO.
+//! Parses the PROXY protocol header, which carries the client's address. IO.
 //!
-//! Source: HAProxy's PROXY protocol, versions 1 and 2. It stands before TLS and before anything
-//! else; bytes behind it are left in the socket.
+//! Source: HAProxy's PROXY protocol, versions 1 and 2. The header precedes all other data,
+//! including TLS; later bytes are left in the socket.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,24 +11,23 @@ use broker_config::ClientCertificates;
 use ppp::{v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// The longest line of version 1, its end included.
+/// Maximum version 1 line length, including CRLF.
 const LINE_BYTES_MAX: usize = 107;
 /// The fixed part of version 2.
 const FIXED_BYTES: usize = 16;
-/// The longest variable part of version 2 that is read: addresses and some hundred bytes of
-/// additions are usual.
+/// Maximum variable part of version 2: typically addresses and a few hundred bytes of TLVs.
 const VARIABLE_BYTES_MAX: usize = 4096;
 /// Both versions are longer, and their first bytes tell them apart.
 const FIRST_BYTES: usize = 12;
 
-/// Flags of the addition about TLS: the client used TLS; it showed a certificate in this TLS session.
+/// TLS TLV flags: the client used TLS; it presented a certificate in this session.
 const CLIENT_TLS: u8 = 0x01;
 const CLIENT_CERTIFICATE: u8 = 0x04;
 
-/// What a proxy says of its client.
+/// Client details reported by the proxy.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Proxied {
-    /// `None` where the proxy speaks for itself (a health check) or does not know.
+    /// `None` for the proxy's own connections (health checks) or an unknown address.
     pub(super) address: Option<SocketAddr>,
     tls: ProxiedTls,
 }
@@ -39,12 +38,12 @@ enum ProxiedTls {
     None,
     /// Without a certificate that the proxy has verified.
     Anonymous,
-    /// With one, and its common name if that can be a user's.
+    /// With a verified certificate, and its common name if that is a valid username.
     Verified(Option<Arc<str>>),
 }
 
 impl Proxied {
-    /// The name in the client's verified certificate, for a listener whose proxy ends TLS.
+    /// The name in the client's verified certificate, when the proxy terminates TLS.
     ///
     /// # Errors
     /// The client used no TLS, or lacks a required certificate. The words are Mosquitto's.
@@ -66,10 +65,10 @@ impl Proxied {
 
 /// Reads the header.
 ///
-/// `needs_client`: a header of version 2 that is for a client must name it, as Mosquitto has it.
+/// `needs_client`: as in Mosquitto, a version 2 header for a client must include its address.
 ///
 /// # Errors
-/// The connection broke, or what came first is no such header.
+/// The connection failed or does not start with a valid header.
 pub(super) async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
     needs_client: bool,
@@ -95,7 +94,7 @@ async fn read_version_1(
     // A byte at a time: what follows belongs to the client.
     while !line.ends_with(b"\r\n") {
         if line.len() == LINE_BYTES_MAX {
-            return Err(corrupt("the PROXY protocol line has no end"));
+            return Err(corrupt("the PROXY protocol line is unterminated"));
         }
         line.push(stream.read_u8().await?);
     }
@@ -110,12 +109,12 @@ async fn read_version_1(
         v1::Addresses::Unknown => return Ok(None),
     };
     if client.port() == 0 || port == 0 {
-        return Err(corrupt("there is no port 0"));
+        return Err(corrupt("port 0 is invalid"));
     }
     Ok(Some(client))
 }
 
-/// In Mosquitto's words, for tools that watch the log.
+/// Uses Mosquitto's wording, for log monitoring tools.
 fn corrupt(problem: impl std::fmt::Display) -> io::Error {
     io::Error::other(format!("Connection rejected, corrupt PROXY header. {problem}"))
 }
@@ -129,8 +128,9 @@ async fn read_version_2(
     stream.read_exact(&mut header[FIRST_BYTES..]).await?;
     let length = usize::from(u16::from_be_bytes([header[14], header[15]]));
     if length > VARIABLE_BYTES_MAX {
-        let text =
-            format!("a PROXY protocol header of {length} bytes, {VARIABLE_BYTES_MAX} at most");
+        let text = format!(
+            "the PROXY protocol header has {length} bytes; the limit is {VARIABLE_BYTES_MAX}"
+        );
         return Err(io::Error::other(text));
     }
     header.resize(FIXED_BYTES + length, 0);
@@ -153,8 +153,8 @@ async fn read_version_2(
     Ok(Proxied { address, tls })
 }
 
-/// Reads the addition about TLS: flags, the result of the verification, and further additions. A corrupt one
-/// proves nothing. Source: the PROXY protocol, section 2.2.6.
+/// Parses the TLS TLV: flags, verification result and nested TLVs. A corrupt TLV is not trusted.
+/// Source: the PROXY protocol, section 2.2.6.
 fn tls_of(addition: &[u8]) -> Option<ProxiedTls> {
     let ([flags, verdict @ ..], details) = addition.split_first_chunk::<5>()?;
     if flags & CLIENT_TLS == 0 {
@@ -230,7 +230,7 @@ mod tests {
         let message = |bytes: &[u8]| read(bytes).0.unwrap_err().to_string();
         assert!(message(b"\x10\x10\x00\x04MQTT\x05\x02\x00\x00\x00\x00").contains("no PROXY"));
         let endless = [b"PROXY ".as_slice(), &[b'x'; 200]].concat();
-        assert!(message(&endless).contains("no end"));
+        assert!(message(&endless).contains("unterminated"));
         let corrupt = "Connection rejected, corrupt PROXY header.";
         assert!(message(b"PROXY TCP4 nonsense\r\n").contains(corrupt));
         assert!(message(b"PROXY TCP4 192.0.2.7 198.51.100.1 4711 0\r\n").contains(corrupt));
@@ -238,7 +238,7 @@ mod tests {
             [&[192, 0, 2, 7, 198, 51, 100, 1, 0x12, 0x67, 0x22, 0xB3][..], &[0x20, 0, 9, 1]];
         assert!(message(&version_2(1, 0x11, &cut_addition.concat())).contains("Invalid input"));
         let long = version_2(1, 0x11, &vec![0; VARIABLE_BYTES_MAX + 1]);
-        assert!(message(&long).contains("at most"));
+        assert!(message(&long).contains("the limit is"));
         assert!(read(b"PROXY TCP4").0.is_err(), "cut short");
     }
 }

@@ -1,7 +1,7 @@
-//! Reads the sockets that have bytes, one task for all of a worker: an idle connection owns no task.
+//! The task that reads all of a worker's ready sockets, so idle connections need no task.
 //!
-//! A pass reads so much and no more. What is left has its turn after what was read is written, and
-//! after sockets, messages and timers that became ready meanwhile.
+//! Each iteration has a read budget. Remaining input is read after the flush, and after any
+//! sockets, messages and timers that became ready meanwhile.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -16,15 +16,14 @@ use super::socket::{Phase, ReadProgress, Socket};
 use super::state::Worker;
 use broker_process::sync::lock;
 
-/// Bytes that one pass reads, and one buffer more at most. Far below what may wait for a client that
-/// reads fast (`mqtt.output_bytes_max`), so that one pass alone never makes it a slow one.
+/// Read budget per iteration, exceeded by at most one buffer. Far below `mqtt.output_bytes_max`, so
+/// a single iteration cannot make a fast client a slow consumer.
 const PASS_BYTES_MAX: usize = 512 * 1024;
 
-/// Sockets that one pass reads: some milliseconds of work.
+/// Sockets read per iteration: a few milliseconds of work.
 const PASS_SOCKETS_MAX: usize = 512;
 
-/// Connections whose sockets may have bytes, in the order in which they were woken. A connection that
-/// stands in it twice is looked at twice, which does no harm.
+/// Possibly readable connections, in wake-up order. Duplicates are harmless.
 #[derive(Debug, Default)]
 pub(super) struct Woken {
     list: Mutex<List>,
@@ -38,12 +37,12 @@ struct List {
 }
 
 impl Woken {
-    /// A waker that has a connection's socket read.
+    /// A waker that schedules a read of the connection.
     fn waker(self: &Arc<Self>, connection: Token) -> Waker {
         Waker::from(Arc::new(SocketWaker { connection, woken: Arc::clone(self) }))
     }
 
-    /// Has a socket read, after those that were woken before.
+    /// Queues a socket for reading.
     pub(super) fn push(&self, connection: Token) {
         let reader = {
             let mut list = lock(&self.list);
@@ -55,7 +54,7 @@ impl Woken {
         }
     }
 
-    /// Takes the list in exchange for an empty one; the next push wakes the task of `context`.
+    /// Swaps the list for an empty one; the next push wakes the task of `context`.
     fn take(&self, context: &Context<'_>, connections: &mut Vec<Token>) {
         let mut list = lock(&self.list);
         std::mem::swap(&mut list.connections, connections);
@@ -63,7 +62,7 @@ impl Woken {
     }
 }
 
-/// What a client in memory wakes when it has bytes.
+/// Woken by an in-memory client that has data.
 struct SocketWaker {
     connection: Token,
     woken: Arc<Woken>,
@@ -79,12 +78,12 @@ impl Wake for SocketWaker {
     }
 }
 
-/// Reads for as long as it is polled. The flush, which a read wakes, comes after each pass.
+/// Reads until dropped. Reads wake the flush task, which runs after each iteration.
 pub(super) async fn run(worker: Rc<Worker>) {
     let mut queue = Queue::default();
     loop {
         poll_fn(|context| queue.poll_pass(&worker, context)).await;
-        // Back when nothing else is ready, and the system has been asked what is new.
+        // Resumes after other ready tasks have run and IO has been polled.
         tokio::task::yield_now().await;
     }
 }
@@ -98,7 +97,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// Makes a pass. Ready when it has left something to be read.
+    /// Runs one iteration. Ready if unread input remains.
     fn poll_pass(&mut self, worker: &Worker, context: &Context<'_>) -> Poll<()> {
         if worker.is_held_back() {
             worker.hold_back(context);
@@ -118,7 +117,7 @@ impl Queue {
     }
 }
 
-/// What a pass may still read.
+/// The remaining read budget of an iteration.
 #[derive(Debug)]
 struct Budget {
     bytes: usize,
@@ -138,7 +137,7 @@ enum Left {
     Something,
 }
 
-/// Reads what a socket has, at most one buffer full.
+/// Reads at most one buffer from a socket.
 fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
     left.sockets -= 1;
     let is_lingering = socket.phase() == Phase::Gone;
@@ -155,13 +154,13 @@ fn read(worker: &Worker, socket: &Socket, left: &mut Budget) -> Left {
                 worker.lingering.remove(socket.token());
                 break;
             }
-            // TLS and WebSocket may end in the read that brings a last message. The end of the
-            // stream is read when that message has had its answer or its turn.
+            // TLS or WebSocket may close in the same read as a final message. Defer EOF until that
+            // message has been answered or processed.
             ReadProgress::Ended if worker.engine.borrow().is_blocked(socket.connection) => {
                 socket.pause()
             }
             ReadProgress::Ended => worker.forget(socket),
-            // Asking again finds the end of a closed stream. Otherwise it costs no system call.
+            // Reading again detects EOF on a closed stream, and otherwise needs no system call.
             ReadProgress::Drained => {}
             ReadProgress::Filled => return Left::Something,
         }

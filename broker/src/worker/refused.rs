@@ -1,4 +1,4 @@
-//! Tells the log, the audit trail and the timeline of a client that is not let in.
+//! Reports rejected clients to the log, the audit trail and the timeline.
 
 use std::borrow::Cow;
 
@@ -9,13 +9,13 @@ use broker_policy::realm::name_of;
 use super::connection_log;
 use super::state::Worker;
 
-/// The reason as the log and the audit trail name it, and in words for the timeline.
+/// The reason's label for the log and audit trail, and its description for the timeline.
 pub(super) type Why<'a> = (&'a str, Cow<'static, str>);
 
-pub(super) const QUOTA_USED: &str = "the user has as many connections as its quota allows";
+pub(super) const QUOTA_USED: &str = "the user's connection quota is reached";
 
 impl Worker {
-    /// Tells of a refusal that the engine has decided.
+    /// Reports a rejection by the engine.
     pub(super) fn refused_by_engine(
         &self,
         connection: ConnectionId,
@@ -31,7 +31,7 @@ impl Worker {
         self.tell_of_refusal(connection, client_id, username, why);
     }
 
-    /// Tells all three. The user name must be [no token](Self::shown).
+    /// Reports to the log, audit trail and timeline. The username must be [redacted](Self::shown).
     pub(super) fn tell_of_refusal(
         &self,
         connection: ConnectionId,
@@ -44,7 +44,7 @@ impl Worker {
         self.note_refused(connection, client_id, username, words);
     }
 
-    /// Tells only the timeline and traces. Without a Client Identifier, that of the connection counts.
+    /// Reports only to the timeline and traces. The client ID defaults to the connection's.
     pub(super) fn note_refused(
         &self,
         connection: ConnectionId,

@@ -1,6 +1,6 @@
-//! Refuses clients with a revoked certificate, and closes the connections that they have.
+//! Rejects and disconnects clients with revoked certificates.
 //!
-//! rustls keeps a client's chain, also of a resumed session. So a connection stores nothing for this.
+//! rustls keeps the client's chain, even for resumed sessions, so connections store no copy.
 
 use std::rc::Rc;
 
@@ -16,9 +16,9 @@ use super::transport::Transport;
 use broker_process::telemetry::LineLimit;
 use broker_tls::client_name;
 
-static LINES: LineLimit = LineLimit::new("more clients have shown revoked certificates");
+static LINES: LineLimit = LineLimit::new("more clients presented revoked certificates");
 
-/// Sweeps after each change, for as long as it is polled.
+/// Scans the connections after each revocation change, until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
     let mut changes = worker.shared.tls.revoked().changes();
     loop {
@@ -32,8 +32,8 @@ pub(super) async fn run(worker: Rc<Worker>) {
 }
 
 impl Worker {
-    /// The answer to the CONNECT of a client whose certificate is revoked. The socket must be added
-    /// before the thread does anything else.
+    /// The CONNACK code if the client's certificate is revoked. The socket must be added before the
+    /// thread does anything else.
     pub(super) fn refusal_of_revoked(&self, transport: &Transport) -> Option<ReasonCode> {
         let chain = transport.client_chain();
         if !self.shared.tls.revoked().listed().refuses(chain) {
@@ -50,7 +50,7 @@ impl Worker {
             .is_some_and(|socket| listed.refuses(socket.transport().client_chain()))
     }
 
-    /// Looks at some more sockets; `false` when none has a certificate that is revoked by now.
+    /// Checks the next batch of sockets; `false` once none has a revoked certificate.
     pub(super) fn continue_sweep(&self) -> bool {
         let listed = self.shared.tls.revoked().listed();
         let (version, mut scan) = self.revocation_scan.get();

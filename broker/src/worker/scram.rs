@@ -1,4 +1,4 @@
-//! SCRAM-SHA-256 for clients that ask for it: the exchange's state, one at most for a socket.
+//! SCRAM-SHA-256 authentication, with at most one exchange per socket.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -24,27 +24,26 @@ pub(super) struct Exchange {
     challenge: ScramChallenge,
     request: ExchangeRequest,
     username: Arc<str>,
-    /// Whether the user has a credential: if not, one that fits no password stands in for it.
+    /// Whether the user has a credential. If not, a dummy that matches no password is used.
     is_known: bool,
 }
 
-/// Why an exchange ends without success. The client is told the same for all but the first and the
-/// last.
+/// The reason an exchange failed. All but the first and last look the same to the client.
 #[derive(Debug, thiserror::Error)]
 enum Refusal {
-    #[error("the listener takes no passwords")]
+    #[error("the listener does not accept passwords")]
     NotOffered,
     #[error(transparent)]
     Exchange(#[from] ScramError),
-    #[error("the exchange names another user than connect did")]
+    #[error("the SCRAM username differs from the one in CONNECT")]
     OtherUser,
     #[error("no such user, or it has no SCRAM credential")]
     NoCredential,
     #[error(transparent)]
     Policy(#[from] broker_policy::RefusalReason),
-    #[error("the system gives no random bytes")]
+    #[error("cannot generate random bytes")]
     NoRandomness,
-    #[error("there is no exchange to go on with")]
+    #[error("no exchange is in progress")]
     NoExchange,
     #[error("the cluster has no secret yet")]
     NoSecret,
@@ -111,7 +110,7 @@ impl Worker {
     }
 }
 
-/// Without the secret nobody comes in: who is not there could be told from who is.
+/// Fails without the cluster secret, since unknown users would be distinguishable.
 fn begin(
     request: ExchangeRequest,
     realm: Option<&str>,
@@ -119,7 +118,7 @@ fn begin(
 ) -> Result<(Exchange, String), Refusal> {
     let secret = secret.ok_or(Refusal::NoSecret)?.as_bytes();
     let first = ClientFirst::read(&request.data)?;
-    // Of a client that is in, the request has the whole name.
+    // On re-authentication, the request has the qualified username.
     let named = name_of(request.username.as_deref());
     if request.username.is_some() && named.is_none_or(|named| !first.is_of(named)) {
         return Err(Refusal::OtherUser);
@@ -145,7 +144,7 @@ fn begin(
 
 fn finish(exchange: Exchange, data: &[u8]) -> Result<(Arc<str>, String), Refusal> {
     let Exchange { challenge, request, username, is_known } = exchange;
-    // Before the look at the user, so that the time tells nothing.
+    // Verify before checking the user, to avoid a timing leak.
     let message = challenge.finish(data);
     if !is_known {
         return Err(Refusal::NoCredential);

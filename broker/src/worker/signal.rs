@@ -1,10 +1,10 @@
-//! Wakes one task of the same thread. Layer: bottom of the worker.
+//! A thread-local wake-up flag for one task. Layer: bottom of the worker.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
 
-/// A flag that one task waits for; setting it again before it was seen does nothing more.
+/// A flag that one task awaits. Repeated sets are coalesced.
 #[derive(Debug, Default)]
 pub(super) struct Signal {
     is_set: Cell<bool>,

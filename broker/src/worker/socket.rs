@@ -1,4 +1,4 @@
-//! One client's socket: reads and writes that never wait, and what must be remembered of it.
+//! A client socket: non-blocking reads and writes, and per-connection state.
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::io;
@@ -17,43 +17,43 @@ use super::transport::{Side, Transport};
 use broker_cluster::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
 use broker_tls::OutsideCertificate;
 
-/// Where a connection stands.
+/// The connection's lifecycle phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Bytes come and go.
+    /// Reading and writing.
     Open,
-    /// The engine is done with it; what is left of its output is being written.
+    /// Closed by the engine; remaining output is being written.
     Closing,
-    /// The engine has forgotten it.
+    /// Removed from the engine.
     Gone,
 }
 
-/// What a socket may have to read. The poller reports only changes, so this remembers them.
+/// Read readiness, cached because the poller is edge-triggered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Input {
     /// Nothing, until the next event.
     Nothing,
-    /// Bytes. A short read takes all of them.
+    /// Data is available. A short read drains it.
     Bytes,
-    /// The client has closed, perhaps behind some bytes. No event follows.
+    /// The client has closed, possibly after unread data. No event follows.
     Closed,
 }
 
-/// A client's socket and what the worker must remember of it.
+/// A client's socket and its worker-side state.
 pub(super) struct Socket {
     pub(super) connection: ConnectionId,
     pub(super) listener: ListenerId,
     transport: RefCell<Transport>,
     phase: Cell<Phase>,
-    /// The engine wants no bytes from it now.
+    /// The engine has paused reading.
     is_paused: Cell<bool>,
     input: Cell<Input>,
-    /// The client has ended or broken TLS or WebSocket, whether or not it closes the socket.
+    /// The TLS or WebSocket layer has closed or failed, even if the socket is open.
     has_ended: Cell<bool>,
-    /// Output waits until the poller says that the socket takes bytes again.
+    /// Output is waiting for the socket to become writable.
     pub(super) awaits_room: Cell<bool>,
     pub(super) place: ConnectionPermit,
-    /// The certificate of a source of identity, from the handshake until CONNECT.
+    /// A certificate from an identity provider's CA, kept from the handshake until CONNECT.
     pub(super) certificate: Cell<Option<Box<OutsideCertificate>>>,
     login: OnceCell<Box<Login>>,
     /// Bytes of MQTT packets from the client.
@@ -66,13 +66,13 @@ pub(super) struct Socket {
 
 const _: () = assert!(size_of::<Socket>() <= 144, "the allocator's next size has 32 bytes more");
 
-/// What only a login in several steps needs.
+/// State needed only for multi-step authentication.
 #[derive(Default)]
 pub(super) struct Login {
     pub(super) exchange: Cell<Option<Box<Exchange>>>,
-    /// The task that asks the sources of identity about this client.
+    /// The task that queries the identity providers for this client.
     pub(super) task: Cell<Option<JoinHandle<()>>>,
-    /// Leads to that task, if the source decides about topics.
+    /// Channel to that task, if the provider authorises topics.
     pub(super) questions: RefCell<Option<Questions>>,
 }
 
@@ -81,7 +81,7 @@ pub(super) struct Scratch {
     raw: Box<[u8]>,
 }
 
-/// How long the kernel goes on offering a client what it has not read, once its socket is closed.
+/// How long the kernel keeps sending unread data after the socket is closed.
 const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes read from a socket at a time.
@@ -93,11 +93,11 @@ impl Scratch {
     }
 }
 
-/// What a read has brought.
+/// The outcome of a read.
 pub(super) enum ReadProgress {
-    /// All that was there.
+    /// All available data was read.
     Drained,
-    /// As much as the buffer holds: there may be more right now.
+    /// The buffer was filled; more data may be available.
     Filled,
     /// The client has closed its side, or broken TLS.
     Ended,
@@ -129,8 +129,8 @@ impl Socket {
         }
     }
 
-    /// Where the client is: as the proxy in front said, or as the system says. `None` for a program
-    /// of this machine, and where the client is gone.
+    /// The client's address, from the proxy or the OS. `None` for a Unix socket or a disconnected
+    /// client.
     pub(super) fn address(&self) -> Option<SocketAddr> {
         self.place.proxied().or_else(|| self.transport.borrow().wire.address())
     }
@@ -147,13 +147,13 @@ impl Socket {
         self.phase.set(phase);
     }
 
-    /// Has the kernel give up, before long, on what the client does not read: it would offer what it
-    /// holds for as long as the client's side answers, also when the socket is closed.
+    /// Limits how long the kernel retains unread output. Otherwise it keeps trying as long as the
+    /// peer responds, even after the socket is closed.
     pub(super) fn limit_unread(&self) {
         self.transport.borrow().wire.give_up_after(UNREAD_TIMEOUT);
     }
 
-    /// The engine has forgotten it, so nothing waits for the client to read any more.
+    /// Marks the socket as removed from the engine; output no longer waits for the client.
     pub(super) fn let_go(&self) {
         self.phase.set(Phase::Gone);
         if let Some(task) = self.login.get().and_then(|login| login.task.take()) {
@@ -178,28 +178,28 @@ impl Socket {
         self.is_paused.set(true);
     }
 
-    /// Lets reading go on.
+    /// Resumes reading.
     pub(super) fn resume(&self) {
         self.is_paused.set(false);
     }
 
-    /// Its name in the poller's events and the reader's queue.
+    /// Its key in poller events and the read queue.
     pub(super) const fn token(&self) -> Token {
         Token(self.connection.0 as usize)
     }
 
-    /// What the poller watches; `None` for a client in memory.
+    /// The descriptor to poll; `None` for an in-memory client.
     pub(super) fn descriptor(&self) -> Option<RawFd> {
         self.transport.borrow().wire.descriptor()
     }
 
-    /// Takes an event in, and says whether it is news for the reader.
+    /// Records an event, and returns whether the reader must be woken.
     pub(super) fn note_input(&self, input: Input) -> bool {
         self.input.replace(self.input.get().max(input)) < input
     }
 
-    /// Reads once and hands what came to `take`, in one or more pieces. A socket that is gone discards it.
-    /// After `None` the poller, or the waker of a client in memory, tells of new input.
+    /// Reads once and passes the data to `take` in chunks; a removed socket discards it. After
+    /// `None`, the poller or an in-memory client's waker signals new input.
     pub(super) fn read(
         &self,
         scratch: &mut Scratch,
@@ -236,7 +236,7 @@ impl Socket {
         Some(ReadProgress::Drained)
     }
 
-    /// Writes from `bytes` what goes without waiting; the number that needs not be given again.
+    /// Writes without blocking and returns the number of bytes accepted.
     ///
     /// # Errors
     /// `WouldBlock` when nothing could be taken; anything else means that the socket is broken.
@@ -244,7 +244,7 @@ impl Socket {
         self.transport.borrow_mut().try_write(bytes)
     }
 
-    /// Whether bytes that were taken still wait for the socket.
+    /// Whether accepted bytes are still buffered.
     pub(super) fn has_pending(&self) -> bool {
         self.transport.borrow().has_pending()
     }
@@ -257,15 +257,15 @@ impl Socket {
         self.transport.borrow_mut().flush()
     }
 
-    /// Tells the client that no more bytes come.
+    /// Shuts down the write side.
     pub(super) fn shut_down(&self) {
         self.transport.borrow_mut().shut_down();
     }
 
-    /// Hands out what the client sent right behind its handshake.
+    /// Passes on data received immediately after the handshake.
     ///
     /// # Errors
-    /// The client broke WebSocket.
+    /// A WebSocket protocol violation.
     pub(super) fn take_early(&self, take: impl FnMut(&[u8])) -> io::Result<()> {
         self.transport.borrow_mut().read_early(take)
     }

@@ -1,4 +1,4 @@
-//! The poller tells of an end only once, so a socket must remember it.
+//! Tests that a socket retains EOF, which the poller reports only once.
 
 use std::io::Write as _;
 use std::os::unix::net::UnixStream;

@@ -1,4 +1,4 @@
-//! What the tasks of one worker share. Every borrow ends before a task waits.
+//! State shared by a worker's tasks. No borrow is held across an await.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -38,7 +38,7 @@ pub(super) struct Worker {
     /// By listener.
     pub(super) proofs: RefCell<Vec<Proofs>>,
     pub(super) handshakes: Handshakes,
-    /// Asks for the end of the pass.
+    /// Requests a flush at the end of the iteration.
     pub(super) flush: Signal,
     pub(super) timer: Timer,
     pub(super) pace: Pace,
@@ -57,19 +57,19 @@ pub(super) struct Worker {
     /// Sockets to be read.
     pub(super) woken: Arc<Woken>,
     sockets: RefCell<Sockets>,
-    /// The reading task, where it waits until the outboxes are empty.
+    /// The reading task, while it waits for the outboxes to empty.
     held_back: RefCell<Option<Waker>>,
-    /// Rules and bridges that are held back with the readers.
+    /// Rules and bridges paused by the same backpressure.
     paced: RefCell<Vec<tokio::sync::oneshot::Sender<()>>>,
-    /// The time of this pass, once somebody asked.
+    /// The cached time of this iteration.
     now: Cell<Option<Millis>>,
-    /// The latest update of the routing tables that the hub is to hear of.
+    /// The latest routing table update to confirm to the hub.
     applied: Cell<Option<InterestUpdateId>>,
 }
 
 #[derive(Default)]
 struct Sockets {
-    /// By the lower half of the connection's number, which the engine keeps small.
+    /// Indexed by the lower half of the connection ID, which the engine keeps small.
     slots: Vec<Option<Rc<Socket>>>,
     count: usize,
 }
@@ -118,13 +118,13 @@ impl Worker {
         }
     }
 
-    /// The routing tables have what an update says.
+    /// Records that an update was applied to the routing tables.
     pub(super) fn note_applied(&self, update: InterestUpdateId) {
         self.applied.set(Some(update));
     }
 
-    /// Tells the hub how far the routing tables are. What was routed before has been handed over by now,
-    /// so that whoever hears of it has the messages as well.
+    /// Confirms routing table updates to the hub. Messages routed earlier have already been handed
+    /// over, so they precede the confirmation.
     pub(super) fn tell_applied(&self) {
         if let Some(update) = self.applied.take() {
             self.hub.push(ToHub::InterestApplied { worker: self.id(), update });
@@ -135,14 +135,13 @@ impl Worker {
         self.handle.id
     }
 
-    /// Whose users the clients of a listener are; `None`: those of all listeners without a policy of
-    /// their own.
+    /// A listener's realm; `None` if it uses the default policy.
     pub(super) fn realm_of(&self, listener: ListenerId) -> Option<&str> {
         let listener = self.shared.listeners.get(usize::from(listener.0))?;
         listener.policy.as_ref().map(|policy| &*policy.realm)
     }
 
-    /// The time, read once a pass.
+    /// The time, read once per iteration.
     pub(super) fn now(&self) -> Millis {
         if let Some(now) = self.now.get() {
             return now;
@@ -164,13 +163,13 @@ impl Worker {
         (socket.connection == connection).then(|| Rc::clone(socket))
     }
 
-    /// The socket that an event names. It may be a lingering one.
+    /// The socket for a poller event, which may be lingering.
     pub(super) fn watched(&self, token: Token) -> Option<Rc<Socket>> {
         let socket = self.socket_at(slot_of(ConnectionId(token.0 as u64)));
         socket.filter(|socket| socket.token() == token).or_else(|| self.lingering.get(token))
     }
 
-    /// The number of places for sockets. It never falls.
+    /// The number of socket slots, which never decreases.
     pub(super) fn slot_count(&self) -> usize {
         self.sockets.borrow().slots.len()
     }
@@ -189,13 +188,13 @@ impl Worker {
         sockets.count += 1;
     }
 
-    /// Where a connection is from, for a line of the log: as a proxy said, or the system says.
+    /// The client's address for logging, from the proxy or the OS.
     pub(super) fn address(&self, connection: ConnectionId) -> Option<String> {
         let address = self.socket(connection)?.address()?;
         Some(address.to_string())
     }
 
-    /// Forgets the socket and has the engine forget the connection; does nothing the second time.
+    /// Removes the socket and its engine connection. Idempotent.
     pub(super) fn forget(&self, socket: &Socket) {
         if socket.phase() == Phase::Gone {
             return;
@@ -212,14 +211,14 @@ impl Worker {
         self.flush.set();
     }
 
-    /// Sockets that are not closed yet, handshakes aside.
+    /// Open sockets, excluding those in a handshake.
     pub(super) fn socket_count(&self) -> usize {
         self.sockets.borrow().count + self.lingering.count()
     }
 
     // ---- outboxes ----
 
-    /// Whether reading must wait because messages for other threads do.
+    /// Whether reading is paused by backpressure from other threads.
     pub(super) fn is_held_back(&self) -> bool {
         self.hub.waiting() > 0 || self.workers.iter().flatten().any(|other| other.waiting() > 0)
     }
@@ -258,7 +257,7 @@ impl Worker {
         }
     }
 
-    /// Sends each destination what the engine has gathered for it.
+    /// Sends the engine's batches to their destinations.
     pub(super) fn forward(&self) {
         let mut engine = self.engine.borrow_mut();
         let mut pending = engine.pending_forwards();

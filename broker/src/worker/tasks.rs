@@ -1,7 +1,7 @@
-//! A worker's tasks, and what becomes of the worker when one of them fails.
+//! Spawns and supervises a worker's tasks.
 //!
-//! The runtime keeps a panic to its task. Whatever that task was there for would then wait for ever,
-//! in a thread that goes on accepting clients. So a panic ends the worker, and that ends the process.
+//! The runtime confines a panic to its task, whose work would then stall while the thread keeps
+//! accepting clients. A panic therefore stops the worker, which stops the process.
 
 use std::cell::RefCell;
 use std::panic::AssertUnwindSafe;
@@ -15,7 +15,7 @@ use super::socket::Socket;
 use super::state::Worker;
 use broker_process::vital::panic_message;
 
-/// Why the worker can't go on.
+/// The worker's fatal error.
 #[derive(Debug, Default)]
 pub(super) struct Failure {
     reason: RefCell<Option<String>>,
@@ -23,13 +23,13 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// Ends the worker. The first reason stays.
+    /// Stops the worker, keeping the first reason.
     fn set(&self, reason: String) {
         self.reason.borrow_mut().get_or_insert(reason);
         self.is_known.set();
     }
 
-    /// Waits until a task has failed; says which and why.
+    /// Waits until a task fails, and returns the reason.
     pub(super) async fn wait(&self) -> String {
         self.is_known.wait().await;
         self.reason.take().unwrap_or_default()
@@ -37,8 +37,8 @@ impl Failure {
 }
 
 impl Worker {
-    /// Runs a task beside the others. A panic in it ends the worker: the engine may be left half
-    /// changed, and a client without anybody who looks after it.
+    /// Spawns a task. A panic stops the worker, because it may leave the engine inconsistent and a
+    /// client unserved.
     pub(super) fn spawn(
         self: &Rc<Self>,
         name: &'static str,
@@ -47,7 +47,7 @@ impl Worker {
         self.start(name, task);
     }
 
-    /// Runs the task that looks after a socket's login. It ends with the socket.
+    /// Spawns a socket's login task, which ends with the socket.
     pub(super) fn spawn_login(
         self: &Rc<Self>,
         socket: &Socket,
@@ -71,7 +71,7 @@ impl Worker {
         })
     }
 
-    /// Runs a task that the worker needs for as long as it lives: its end, too, ends the worker.
+    /// Spawns an essential task. The worker stops if it exits.
     pub(super) fn spawn_service(
         self: &Rc<Self>,
         name: &'static str,
@@ -85,8 +85,8 @@ impl Worker {
     }
 }
 
-/// Keeps a panic to what a stranger's first bytes are read by: it costs the stranger's connection
-/// alone, as any other error does. Nothing may be shared with it that a panic leaves half changed.
+/// Catches panics while parsing unauthenticated input, so that only that connection fails. The
+/// future must share no state that a panic could leave inconsistent.
 pub(super) async fn contained<T>(
     handshake: impl Future<Output = std::io::Result<T>>,
 ) -> std::io::Result<T> {

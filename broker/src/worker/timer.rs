@@ -1,4 +1,4 @@
-//! One timer per worker: the engine knows what is due when.
+//! The worker's single timer, driven by the engine's deadlines.
 
 use std::cell::Cell;
 use std::future::{Future as _, poll_fn};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use super::signal::Signal;
 use super::state::Worker;
 
-/// When the engine wants to be called next.
+/// The engine's next deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timer {
     armed: Cell<Option<Millis>>,
@@ -20,8 +20,8 @@ pub(super) struct Timer {
 }
 
 impl Timer {
-    /// Has the engine called at `at`, or earlier where an earlier time is armed: the engine takes
-    /// an early call, so a later time need not be set anew on each pass.
+    /// Arms the timer for `at`, unless an earlier time is set. The engine tolerates early calls, so
+    /// the timer need not be reset on each iteration.
     pub(super) fn arm(&self, at: Millis) {
         if self.armed.get().is_none_or(|armed| at < armed) {
             self.armed.set(Some(at));
@@ -30,7 +30,7 @@ impl Timer {
     }
 }
 
-/// Calls the engine when it is due, for as long as it is polled.
+/// Calls the engine at each deadline, until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
     let mut sleep = pin!(sleep_until(Instant::now()));
     let mut is_asleep = false;

@@ -51,7 +51,7 @@ fn azure_gets_new_tokens_from_a_changed_key_and_topics_as_properties() {
     assert_eq!(down.next().text, "down/a=b hello");
     eventually("the token is renewed", || cloud.log().logins > 1);
     publish(near.address, &[message("up/a", &"x".repeat(256 << 10)), retained("up/a&b=c", "1")]);
-    dead.expect_property("the far side takes 262144");
+    dead.expect_property("the remote broker's limit is 262144");
     let topic = eventually("the message arrives", || cloud.log().topics.pop());
     assert!(
         topic.starts_with("devices/plant/messages/events/topic=up%2Fa%26b%3Dc&%24.mid="),

@@ -73,7 +73,7 @@ impl Cloud {
         Self { pki, folder, url, log }
     }
 
-    /// The keys of `[bridge.remote]`. `FILES` stands for the folder of the certificates.
+    /// The keys of `[bridge.remote]`. `FILES` expands to the certificate directory.
     pub(crate) fn remote(&self, more: &str) -> String {
         let keys = format!("address = '{}'\ntls.ca_file = 'FILES/root.crt'\n{more}", self.url);
         keys.replace("FILES", self.folder.path().to_str().unwrap())

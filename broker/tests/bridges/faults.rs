@@ -196,7 +196,7 @@ fn the_queue_drains_on_a_full_disk_while_incoming_messages_wait() {
     until_state(near.address, "state", "1");
     link.cut();
     until_state(near.address, "state", "0");
-    // These fill the bridge's memory, and the far side's acknowledgements come behind them.
+    // These fill the bridge's memory, ahead of the remote broker's acknowledgements.
     let payloads = Vec::from_iter((10..34).map(|n| n.to_string().repeat(200_000)));
     let mut incoming = Vec::from_iter(payloads.iter().map(|payload| message("in", payload)));
     incoming.iter_mut().step_by(2).for_each(|message| message.qos = QoS::AtLeastOnce);

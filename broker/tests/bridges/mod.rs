@@ -1,4 +1,4 @@
-//! Bridges of real broker processes.
+//! Bridge tests with real broker processes.
 
 mod cloud;
 mod cloud_server;

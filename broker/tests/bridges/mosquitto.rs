@@ -1,4 +1,4 @@
-//! Mosquitto at the far end, and as the one that connects.
+//! Bridges with Mosquitto as the remote broker and as the initiator.
 
 use std::net::SocketAddr;
 
@@ -184,9 +184,9 @@ fn properties_qos_0_and_large_payloads_cross_and_the_will_is_published() {
 #[test]
 fn a_message_that_the_far_side_refuses_is_a_dead_letter_and_the_next_one_crosses() {
     for (limit, version, reason) in [
-        ("max_packet_size", "5.0", "the far side takes 500"),
-        ("message_size_limit", "5.0", "far side refused"),
-        ("max_packet_size", "3.1.1", "the connection ended 5 times"),
+        ("max_packet_size", "5.0", "the remote broker's limit is 500"),
+        ("message_size_limit", "5.0", "remote broker refused"),
+        ("max_packet_size", "3.1.1", "the connection closed 5 times"),
     ] {
         let Some(far) = real_mosquitto(&format!("{limit} 500")) else { return };
         let link = Proxy::start(&far.address.to_string());

@@ -1,4 +1,4 @@
-//! `connection` sections do what they do in Mosquitto.
+//! Mosquitto compatibility of `connection` sections.
 
 use std::net::SocketAddr;
 
@@ -56,7 +56,7 @@ fn a_lazy_reload_takes_effect_when_the_connection_has_ended() {
     let mut there = Watcher::new(far.address, "+/a");
     write(&near, link.address(), "bridge_reload_type lazy\ntopic a out 1 \"\" new/\ntopic b out 1");
     near.signal("HUP");
-    near.log("policy files are in force");
+    near.log("policy files applied");
     publish(near.address, &[message("a", "1"), retained("b", "1")]);
     assert_eq!(there.next().text, "old/a 1");
     link.cut();

@@ -1,4 +1,4 @@
-//! Settings that change while a bridge runs, and the choice of an address.
+//! Reconfiguration of a running bridge, and address selection.
 
 use mqtt_client::QoS;
 use test_servers::Proxy;

@@ -1,4 +1,4 @@
-//! Three brokers, and sessions that go on at another one when theirs is killed.
+//! Session failover when one of three brokers is killed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,4 @@
-//! Three brokers as processes under traffic of QoS 1, and each of them killed in its turn.
+//! Kills each of three broker processes in turn under QoS 1 traffic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

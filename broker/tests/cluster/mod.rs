@@ -1,4 +1,4 @@
-//! Clusters of brokers as processes.
+//! Cluster tests with real broker processes.
 
 mod failover;
 mod faults;

@@ -1,5 +1,4 @@
-//! Three brokers as processes where a quorum is lost for a while, and where many connections want
-//! the same client id.
+//! Temporary quorum loss and client ID contention in a three-broker cluster.
 
 use broker_admin_api::path;
 use broker_config::{Durability, DurabilityRule, PartitionPolicy};
@@ -83,9 +82,9 @@ fn serving_alone() -> Vec<Broker> {
     for other in &brokers[1..] {
         other.process.signal("STOP");
     }
-    brokers[0]
-        .process
-        .log("no leader is heard: this broker serves what needs no quorum (partition_policy)");
+    brokers[0].process.log(
+        "no leader is reachable: serving only operations that need no quorum (partition_policy)",
+    );
     brokers
 }
 
@@ -122,7 +121,7 @@ fn a_broker_told_to_serve_lets_clients_in_that_need_no_quorum_and_no_others() {
     for other in &brokers[1..] {
         other.process.signal("CONT");
     }
-    alone.process.log("this broker serves with the cluster again");
+    alone.process.log("this broker has rejoined the cluster");
     eventually("it serves with the cluster", || enter(alone, "durable", false).0 == 0);
     // The cluster hears who is here: a newer connection elsewhere takes the identifier over.
     eventually("the other broker lets clients in", || enter(&brokers[1], "device", true).0 == 0);

@@ -1,5 +1,5 @@
-//! Three voters over three to seven brokers: the others have a copy of all state, and a vote moves
-//! to one of them while messages are acknowledged.
+//! Three voters among three to seven brokers: learners replicate all state, and one replaces a
+//! voter under acknowledged traffic.
 
 use broker_admin_api::{
     BrokerState, BrokerStatus, DemoteRequest, NodeId, PromoteRequest, Role as Part,
@@ -35,7 +35,7 @@ impl World {
         })
     }
 
-    /// Has whoever leads take a step. An election may have made `follower` the leader: it hands over.
+    /// Sends a request to the leader. If `follower` was elected, it first transfers leadership.
     fn step(&self, path: &str, body: &impl serde::Serialize, follower: Option<usize>) {
         let body = serde_json::to_string(body).unwrap();
         eventually(&format!("{path} {body}"), || {

@@ -1,4 +1,4 @@
-//! Upgrades from the version before this one: a cluster under load, and a stand-alone broker.
+//! Upgrades from the previous version: a cluster under load, and a stand-alone broker.
 
 use std::path::Path;
 
@@ -100,7 +100,7 @@ impl Mixed {
         code
     }
 
-    /// A backup of the first broker founds a cluster of this program, with the same rights.
+    /// Checks that this binary restores the first broker's backup with the same ACLs.
     fn restores_into(&self, program: &Path) {
         let (_, backup) = self.brokers[0].call_bytes("GET", path::BACKUP, b"");
         let folder = tempfile::tempdir().unwrap();
@@ -111,7 +111,7 @@ impl Mixed {
         broker.until_enforced(&self.policy.revision().to_string());
     }
 
-    /// There is no way back to a program that lacks the cluster's level, and who tries it is told so.
+    /// Checks that rollback to a binary below the cluster's feature level fails with a clear error.
     fn refuses(&self, older: &Path) {
         let folder = tempfile::tempdir().unwrap();
         let pki = self.brokers[0].pki.same_authority(folder.path());
@@ -189,12 +189,12 @@ fn resume(broker: &Mosquitto) -> (u8, Client) {
     let mut pump = Client::plain(broker.address);
     let options = Options::new("p").login(Some("pump"), Some(b"secret"));
     let will = delayed_will(Message::new("last", b"will", QoS::ExactlyOnce), 0);
-    // It never expires, as a stored folder is opened years later.
+    // Never expires, because the stored directory is opened years later.
     pump.send(&connect_with(options.session(Session::Resumed { seconds: u32::MAX }).will(will)));
     (pump.expect(CONNACK).body[0], pump)
 }
 
-/// Today's broker finds the session, the messages and the users in the folder.
+/// Checks that the current broker loads the directory's session, messages and users.
 fn takes_up(mut broker: Mosquitto) {
     broker.binary = PROGRAM.into();
     broker.start_with(CONF);

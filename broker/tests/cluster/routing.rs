@@ -1,4 +1,4 @@
-//! Three brokers as processes: messages, client ids and policy across them, and the loss of one.
+//! Routing, client IDs and policy across three brokers, including the loss of one.
 
 use broker_admin_api::{Role, path};
 

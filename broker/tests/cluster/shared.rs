@@ -1,4 +1,4 @@
-//! Three brokers as processes, and groups whose members are spread over them.
+//! Shared subscriptions with members on three brokers.
 
 use crate::support::broker::Broker;
 use crate::support::client::{Client, PUBLISH};

@@ -1,4 +1,4 @@
-//! Brokers that don't belong to a cluster, at addresses where its brokers look for each other.
+//! Brokers from outside the cluster at its peer discovery addresses.
 
 use std::path::Path;
 
@@ -14,8 +14,8 @@ use crate::support::process::PROGRAM;
 
 const OTHER_CLUSTER_ID: &str = "01KOTHER";
 
-const DIALLED_FROM_HERE: &str = "no link with a peer dialled from here";
-const DIALLED_HERE: &str = "refused a peer that dialled here";
+const DIALLED_FROM_HERE: &str = "cannot establish an outbound peer link";
+const DIALLED_HERE: &str = "refused an inbound peer connection";
 
 fn refusals(broker: &Broker, message: &str, common_name: &str) -> Vec<Value> {
     let lines = broker.process.lines().into_iter();
@@ -59,7 +59,7 @@ fn peers_of_another_cluster_or_authority_are_named_in_the_log_and_the_cluster_go
         assert_eq!(line["cluster_id"], cluster_id.to_ascii_lowercase(), "{line}");
         assert!(line["reason"].as_str().unwrap().starts_with("certificate refused: "), "{line}");
     }
-    assert!(refused("fleet-8")["reason"].as_str().unwrap().contains("peer authority"));
+    assert!(refused("fleet-8")["reason"].as_str().unwrap().contains("peer CA"));
     // The impostor ends the handshake before it shows who it is; that it came is told all the same.
     let came = eventually("the impostor's call is told", || {
         let mut unnamed = refusals(&brokers[0], DIALLED_HERE, "");

@@ -1,4 +1,4 @@
-//! The wills of sessions that end with their connection, when their broker dies, stops or is frozen.
+//! Wills of non-persistent sessions when their broker crashes, stops or freezes.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The clients of a whole cluster, asked at any broker.
+//! Cluster-wide client queries through any broker.
 
 use broker_admin_api::{
     AuditPage, ClientCounters, ClientDetail, ClientList, FoundClient, Gathered, path,

@@ -1,4 +1,4 @@
-//! The console's port and page. These tests hold for any page, also the one without Node.js.
+//! The console's port and page. These tests also pass with the page built without Node.js.
 
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::SocketAddr;
@@ -99,7 +99,7 @@ fn a_broker_that_keeps_nothing_names_its_socket_and_has_no_routes_of_a_cluster()
     };
     for path in [path::BOOTSTRAP, path::LEARNERS, path::REMOVE, path::RESTORE] {
         let (status, text) = call(path, "");
-        assert!(status == 404 && text.contains("stands alone"), "{path}: {text}");
+        assert!(status == 404 && text.contains("is stand-alone"), "{path}: {text}");
     }
     let created: TokenCreated =
         eventually("a token is made", || serde_json::from_str(&call(path::TOKENS, TOKEN).1).ok());

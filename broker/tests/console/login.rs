@@ -126,7 +126,13 @@ fn a_session_holds_on_all_brokers_until_its_proof_ends_and_needs_no_quorum() {
         assert!(viewer.who(at).ends_with(" viewer"));
         Browser::new().posts(at, path::LOGIN, &link, 401, "used");
     }
-    viewer.posts(a, path::LOGIN_LINKS, &json!({"role": "operator"}), 422, "at most your own");
+    viewer.posts(
+        a,
+        path::LOGIN_LINKS,
+        &json!({"role": "operator"}),
+        422,
+        "must not exceed your own",
+    );
     viewer.posts(a, path::DRAIN, &json!({"enabled": true}), 403, "needs the role");
 
     let created = administer(&brokers[0], path::TOKENS, &json!({"name": "ci", "role": "operator"}));
@@ -187,8 +193,14 @@ fn an_accounts_sessions_follow_its_role_and_end_with_its_password() {
     ada.posts(at, path::PASSWORD, &change(PASSWORD), 200, "");
     assert_eq!([ada.who(at), other.who(at)], ["account:ada operator", "401"]);
 
-    stranger.posts(at, path::LOGIN, &proof("typed-secret", "x"), 401, "name or the password");
-    stranger.posts(at, path::LOGIN, &proof("ada", PASSWORD), 401, "name or the password");
+    stranger.posts(
+        at,
+        path::LOGIN,
+        &proof("typed-secret", "x"),
+        401,
+        "incorrect username or password",
+    );
+    stranger.posts(at, path::LOGIN, &proof("ada", PASSWORD), 401, "incorrect username or password");
     let wrong = proof("ada", "typed-secret").to_string();
     assert!((0..20).any(|_| stranger.ask(at, "POST", path::LOGIN, &wrong).status() == 429));
     Browser::logged_in(at, &ada.link(at));

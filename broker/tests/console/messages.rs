@@ -193,11 +193,11 @@ fn refusals(broker: &Broker) {
     let reserved = reserved.map(|topic| (json!({"topic": topic}), 422, "reserved"));
     let invalid = [
         (json!({"topic": "a/#"}), 422, "topic is invalid"),
-        (json!({"topic": "a", "qos": 3}), 422, "give 0, 1 or 2"),
+        (json!({"topic": "a", "qos": 3}), 422, "must be 0, 1 or 2"),
         (json!({"topic": "a", "payload_base64": "*"}), 422, "payload_base64"),
         (json!({"topic": "a", "content_type": "\0"}), 422, "NUL"),
         (json!({"topic": "a", "content_type": "x".repeat(70_000)}), 422, "invalid"),
-        (json!({"topic": "a", "payload_base64": large}), 413, "send less"),
+        (json!({"topic": "a", "payload_base64": large}), 413, "send a smaller message"),
     ];
     let published = reserved.into_iter().chain(invalid).map(|case| (path::MESSAGES_PUBLISH, case));
     let stranger = json!({"username": "nobody", "client_id": "c", "topic": "a"});
@@ -206,12 +206,12 @@ fn refusals(broker: &Broker) {
     let ban = json!({"kind": "client_id", "value": "c", "until": until, "reason": "a test"});
     let banned = json!({"username": "pump", "client_id": "c", "topic": "a"});
     let others = [
-        (path::RETAINED_LIST, (json!({"limit": 0}), 422, "give 1 to 1000")),
+        (path::RETAINED_LIST, (json!({"limit": 0}), 422, "must be 1 to 1000")),
         (path::DELAYED_LIST, (json!({"filter": "#/a"}), 422, "filter is invalid")),
         (path::MESSAGES_EXPLAIN, (listener, 422, "plain")),
         (path::MESSAGES_EXPLAIN, (stranger, 200, "can't connect")),
         (path::BANS, (ban, 200, "")),
-        (path::MESSAGES_EXPLAIN, (banned, 200, "the client identifier is banned")),
+        (path::MESSAGES_EXPLAIN, (banned, 200, "the client ID is banned")),
     ];
     for (path, (body, status, part)) in published.chain(others) {
         let (code, answer) = broker.call("POST", path, &body.to_string());

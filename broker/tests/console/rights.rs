@@ -1,4 +1,4 @@
-//! Users, groups and roles, definitions of integrations, and trials of SQL.
+//! Access control routes, integration definitions and SQL dry runs.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -48,7 +48,7 @@ impl Lone {
     fn reload(&self) {
         self.broker.forget_lines();
         self.broker.signal("HUP");
-        self.broker.log("policy files are in force");
+        self.broker.log("policy files applied");
     }
 
     pub(super) fn call(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
@@ -248,7 +248,7 @@ fn definitions_and_trials_show_no_secret_and_reading_dead_letters_is_audited() {
     assert_eq!((&tried["results"], &tried["filters"]), (&results, &json!(["a/+"])));
     let mistake = lone.ok(path::RULES_TEST, &json!({"sql": "SELECT\n  nothing(1) FROM \"a\""}));
     assert_eq!((&mistake["error"]["line"], &mistake["error"]["column"]), (&json!(2), &json!(3)));
-    // The broker has this variable, whose value is its own folder.
+    // The broker's environment sets this variable to its own directory.
     let folder = lone.broker.path("tmp").display().to_string();
     for field in ["getenv('TMPDIR')", "jq('env', payload)", "jq('$ENV', payload)"] {
         let sql = format!("SELECT {field} AS found FROM \"a\"");
@@ -278,8 +278,8 @@ fn the_console_gives_replay_and_explains_the_address_of_a_stream_by_its_filter()
         ("replay", "plant/rpm", "allowed by role past"),
         ("subscribe", "$stream/s/@first/plant/rpm", "allowed by role live"),
         ("subscribe", "$stream/s/@new/plant/#", "allowed by role live"),
-        ("subscribe", "$stream/s/@first/plant/#", "denied: no acl about replay"),
-        ("subscribe", "$stream/s/@first/other/rpm", "denied by default access: subscribe"),
+        ("subscribe", "$stream/s/@first/plant/#", "denied: no ACL allows replaying"),
+        ("subscribe", "$stream/s/@first/other/rpm", "denied by default: no subscribe ACL"),
     ] {
         let asked =
             json!({"username": "valve", "client_id": "v", "action": action, "topic": topic});

@@ -135,11 +135,11 @@ fn a_full_stream_is_a_problem_until_a_reload_enlarges_it_and_only_its_removal_em
     assert_eq!(state(1), ("refused".into(), true, true));
     broker.edit(&sized(1 << 20));
     assert_eq!(state(1), ("stored".into(), false, false));
-    broker.reload(&sized(1), "what was in force stays");
+    broker.reload(&sized(1), "invalid configuration; keeping the previous one");
     assert_eq!(messages(), [1]);
-    broker.reload("", "a stream is deleted");
+    broker.reload("", "deleted a stream");
     assert_eq!(messages().len(), 0);
-    broker.alone.log("policy files are in force");
+    broker.alone.log("policy files applied");
     broker.edit(&sized(65_536));
     assert_eq!(messages(), [0]);
 }

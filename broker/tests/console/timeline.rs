@@ -89,7 +89,7 @@ fn any_broker_tells_who_took_a_client_over_who_was_refused_and_who_flaps() {
     };
     assert_eq!(refusal("wrong password").client_id.as_deref(), Some("restless"));
     assert_eq!(refusal("no such user").username.as_deref(), Some("(token)"));
-    assert!(refusal("the handshake failed: what came is no TLS").address.is_some());
+    assert!(refusal("the handshake failed: the client did not use TLS").address.is_some());
     assert!(events(&brokers[2], &json!({"search": "eyJ"})).is_empty());
 
     let flapping: FlappingList = ask(&brokers[0], path::CLIENTS_FLAPPING, &Value::Null);
@@ -100,7 +100,7 @@ fn any_broker_tells_who_took_a_client_over_who_was_refused_and_who_flaps() {
     assert_eq!(json!(all), json!(events(&brokers[0], &json!({"limit": 1000}))));
     for bad in [r#"{"limit": 0}"#, r#"{"before": "x"}"#] {
         let (status, answer) = brokers[0].call("POST", path::CLIENTS_EVENTS, bad);
-        assert!((400..500).contains(&status) && answer.contains(": give "), "{answer}");
+        assert!((400..500).contains(&status) && answer.contains(": must be "), "{answer}");
     }
 
     let nobody = json!({"username": "nobody"});
@@ -122,7 +122,7 @@ fn every_broker_enforces_a_ban_when_it_is_answered_also_after_a_restart() {
     ask::<BanChanged>(&brokers[1], path::BANS, &ban("client_id", "noisy"));
     let last = events(&brokers[2], &json!({"client_id": "noisy"})).remove(0);
     let end = jiff::Timestamp::from_second(until).unwrap();
-    let reason = format!("the client identifier is banned until {end}");
+    let reason = format!("the client ID is banned until {end}");
     assert_eq!((last.kind, &last.reason), (Disconnected, &reason));
     assert_eq!(live.expect(DISCONNECT).body[0], 0x98);
     spared.ping();

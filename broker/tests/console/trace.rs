@@ -1,4 +1,4 @@
-//! Live views: traces, watched filters and the tree of topics.
+//! Live views: traces, watched filters and the topic tree.
 
 use broker_admin_api::{
     AdminRole, Gathered, Payload, Reason, TokenCreated, TopicTree, TraceEvent, TracePage,
@@ -116,8 +116,8 @@ fn a_viewer_gets_no_payload_and_a_wrong_request_is_told_what_to_change() {
         (trace, json!({"id": "a"}), invalid, "either client_id or topic"),
         (trace, json!({"id": "a b", "topic": "#"}), invalid, "letters, digits"),
         (trace, json!({"id": "a", "topic": "a/#/b"}), invalid, "last level"),
-        (trace, json!({"id": "a", "topic": "$share/g/a"}), invalid, "behind the share name"),
-        (trace, json!({"id": "a", "topic": "#", "cursor": "x"}), invalid, "the last answer"),
+        (trace, json!({"id": "a", "topic": "$share/g/a"}), invalid, "after the share name"),
+        (trace, json!({"id": "a", "topic": "#", "cursor": "x"}), invalid, "the last response"),
         (path::TOPICS_TREE, json!({"id": "a", "open": vec!["t"; 101]}), invalid, "at most 100"),
     ] {
         let answer = viewer(path, request);

@@ -1,4 +1,4 @@
-//! What the admin API and the metrics tell of extensions.
+//! Extension status in the admin API and metrics.
 
 use broker_admin_api::IntegrationState::Running;
 use broker_admin_api::{
@@ -68,7 +68,7 @@ fn the_routes_and_the_metrics_tell_what_each_extension_has_done() {
     let text: Value = rig.call("POST", path::EXTENSION, r#"{"name": "z"}"#);
     assert!(!text.to_string().contains("hunter2"), "{text}");
     let detail: ExtensionDetail = serde_json::from_value(text).unwrap();
-    assert_eq!(detail.grants, ["write to the log", "keep metrics", "call h:1"]);
+    assert_eq!(detail.grants, ["write to the log", "record metrics", "call h:1"]);
     assert_eq!(detail.settings, ["key"]);
     assert_eq!(detail.summary.hooks, ["publish"]);
     assert_eq!((detail.summary.digest, detail.limits.timeout_ms), (digest(&refuses), 120_000));

@@ -1,4 +1,4 @@
-//! Extensions as records of a cluster.
+//! Extensions replicated across a cluster.
 
 use broker_admin_api::IntegrationState::{Failed, Running};
 use broker_admin_api::path;
@@ -69,7 +69,7 @@ fn a_module_of_several_pieces_reaches_all_brokers_and_a_broken_one_replaces_it_n
         });
     }
     let status = until_in_cluster(&brokers[1], "x", |it| it.tally.digest == digest(&first));
-    assert_has(&status.problem.unwrap(), &["no WebAssembly module"]);
+    assert_has(&status.problem.unwrap(), &["not a WebAssembly module"]);
     assert_stamped(&brokers, "v1");
 
     install(&brokers, &before, "x", (&stamps("v2"), HOOKS), KEYS);

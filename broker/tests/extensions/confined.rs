@@ -11,7 +11,7 @@ use crate::support::eventually;
 const LOOP: &str = "(loop $again (br $again)) PASS";
 const RECURSION: &str = "(call $deeper) PASS";
 const DEEPER: &str = "(func $deeper (call $deeper))";
-const NO_FUEL: &str = "it used all its fuel of 1000000";
+const NO_FUEL: &str = "the call used all its fuel of 1000000";
 
 /// Each misdeed with its name, and what the status says of it.
 const MISDEEDS: [(&str, &str, &str); 10] = [
@@ -19,13 +19,13 @@ const MISDEEDS: [(&str, &str, &str); 10] = [
     // An interpreter may use its own stack for each of these instructions.
     ("growing", "(loop $again (drop (memory.grow (local.get $i))) (br $again)) PASS", NO_FUEL),
     ("calling", "(loop $again (drop (call $is TOPIC 't')) (br $again)) PASS", NO_FUEL),
-    ("trap", "(call $write REASON 'no sensor 7') unreachable", "no sensor 7 (it trapped"),
+    ("trap", "(call $write REASON 'no sensor 7') unreachable", "no sensor 7 (the module trapped"),
     ("fail", "(call $write REASON 'the map is empty') FAIL", "the map is empty"),
-    ("memory", "(loop $again (drop (memory.grow 1)) (br $again)) PASS", "more than its 1024 KiB"),
-    ("recursion", RECURSION, "look for an endless recursion"),
+    ("memory", "(loop $again (drop (memory.grow 1)) (br $again)) PASS", "exceeded its 1024 KiB"),
+    ("recursion", RECURSION, "check for infinite recursion"),
     ("pointer", "(call $write PAYLOAD 65000 1000) PASS", "outside its memory"),
-    ("topic", "(call $write TOPIC 'a/#') PASS", "its topic \"a/#\" is invalid"),
-    ("move", "(call $write TOPIC 'elsewhere') PASS", "add that to allow.publish"),
+    ("topic", "(call $write TOPIC 'a/#') PASS", "the topic \"a/#\" is invalid"),
+    ("move", "(call $write TOPIC 'elsewhere') PASS", "add the topic to allow.publish"),
 ];
 
 /// Commits the misdeed that a payload names, after it has changed the message.
@@ -58,7 +58,7 @@ fn each_misdeed_is_confined_to_its_call_follows_on_failure_and_shows_in_the_stat
             rig.until_logged(name, said);
         }
     }
-    rig.alone.log_with(&["strict", "[redacted] (it trapped"]);
+    rig.alone.log_with(&["strict", "[redacted] (the module trapped"]);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn the_failures_of_other_hooks_are_confined_and_follow_on_failure() {
     ["bad", "fine"].into_iter().for_each(|payload| pump.pass("t", payload, 1));
     assert_eq!(reader.message(), "t fine");
     rig.peer("last").leave();
-    rig.until_logged("all", "disconnect failed: its calls are nested too deeply");
+    rig.until_logged("all", "disconnect failed: stack overflow");
 
     rig.edit(&rig.table("all", &module, "on_failure = 'continue'"));
     rig.until_status("all", |it| it.state == Running && !it.refuses_on_failure);
@@ -110,7 +110,7 @@ fn an_extension_that_keeps_failing_is_confined_by_a_pause_and_tried_again() {
     eventually("it is tried again", || pumps[1].publish("t", "fine").0 == 0);
     let status = rig.until_status("shaky", |it| it.state == Running && !it.tally.is_paused);
     assert_eq!(status.problem, None);
-    assert_has(&status.last_error.unwrap().message, &["it trapped"]);
+    assert_has(&status.last_error.unwrap().message, &["the module trapped"]);
 }
 
 /// The loop ends only when another client's message has passed the same extension.

@@ -1,4 +1,4 @@
-//! The hook `deliver`, on each way that a message can take to a client.
+//! The `deliver` hook on every delivery path.
 
 use mqtt_client::{Options, Packet};
 use test_kit::guest::{cases, hook};

@@ -1,4 +1,4 @@
-//! What each hook is told and what it can do, and the order of extensions.
+//! Hook inputs and effects, and extension ordering.
 
 use broker_admin_api::{PublishAnswer, path};
 use mqtt_client::ProtocolVersion::V311;

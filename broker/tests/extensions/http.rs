@@ -1,4 +1,4 @@
-//! Hooks see what comes and goes by HTTP.
+//! Hooks on messages published and read over HTTP.
 
 use test_kit::guest::{Module, cases};
 

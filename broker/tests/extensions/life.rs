@@ -65,11 +65,11 @@ fn mistakes() -> Vec<(Vec<u8>, String, &'static str)> {
     let later = wasm(r#"(module (func (export "dunlin_abi_2")))"#);
     let no_start = good.clone().hook("start", "(call $write REASON 'the unit is missing') FAIL");
     let modules = [
-        (b"#!/bin/sh".to_vec(), "no WebAssembly module"),
+        (b"#!/bin/sh".to_vec(), "not a WebAssembly module"),
         (b"\0asm\x0d\0\x01\0".to_vec(), "is a component"),
         (good.bytes()[..200].to_vec(), "is damaged"),
         (padded(good.bytes(), (16 << 20) + 1), "16 MiB"),
-        (import.bytes(), "imports env.system, which the broker does not have"),
+        (import.bytes(), "imports env.system, which the broker does not provide"),
         (later, "is for ABI version 2"),
         (no_start.bytes(), "start failed: the unit is missing"),
         (hook("authenticate", "ALLOW"), "set logins to true"),
@@ -103,7 +103,7 @@ fn a_bad_module_is_refused_in_words_by_a_reload_a_check_and_a_start() {
     rig.alone.wait_for_end("correct the digest");
     std::fs::remove_file(rig.path("x.wasm")).unwrap();
     rig.alone.start();
-    rig.alone.wait_for_end("x.wasm can't be read");
+    rig.alone.wait_for_end("x.wasm cannot be read");
 }
 
 /// A service that is down until the flag is set, the start of a module that needs it, and its grant.

@@ -1,4 +1,4 @@
-//! An extension as a source of identity: `authenticate` and `authorise`.
+//! An extension as an identity provider: `authenticate` and `authorise`.
 
 use broker_admin_api::path;
 use broker_core::codec::Sensitive;
@@ -109,7 +109,7 @@ fn extensions_let_in_users_without_a_record_in_their_order_until_they_are_remove
     ann.assert_quiet();
 }
 
-/// Asks for the name that it was given, and lets in whoever repeats it.
+/// Challenges with the supplied name, and accepts a client that echoes it.
 const RIDDLE: &str = "(if (i32.eqz (call $is METHOD 'riddle')) (then (return PASS)))
     (if (call $is STATE '') (then
       (call $write STATE '{PASSWORD}') (call $write REPLY 'who is {PASSWORD}?') (return CHALLENGE)))

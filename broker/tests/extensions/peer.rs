@@ -1,4 +1,4 @@
-//! A client of any version of MQTT that reads reasons and properties.
+//! A test client for all MQTT versions that decodes reason codes and properties.
 
 use std::net::{SocketAddr, TcpStream};
 

@@ -1,4 +1,4 @@
-//! The services of a broker, with their grants and without.
+//! Host services for extensions, with and without grants.
 
 use std::io::{BufReader, Write as _};
 use std::sync::Arc;
@@ -210,13 +210,13 @@ fn a_publish_that_would_feed_itself_comes_to_an_end() {
     assert_eq!(reader.sorted_messages(), ["own own", "own x"]);
     pump.pass("ping", "x", 1);
     assert_eq!(reader.sorted_messages(), ["ping x", "pong ping"]);
-    rig.until_logged("pong", "they would feed each other");
+    rig.until_logged("pong", "that could cause a loop");
     reader.leave();
 
     pump.pass("ring", "x", 1);
     eventually("the extension or the rule ends the ring", || {
         let log = rig.status("ring").tally.log;
-        log.iter().any(|line| line.text.contains("feed each other"))
+        log.iter().any(|line| line.text.contains("could cause a loop"))
             || !rig.dead_letters("back").is_empty()
     });
     assert!(rig.drained("back").counts.received <= 3);
@@ -228,7 +228,7 @@ fn a_flood_of_log_lines_is_counted_and_fills_no_log() {
         (br_if $again (i32.lt_u (local.tee $i (i32.add (local.get $i) 1)) 800))) PASS";
     let rig = Rig::started(&[("loud", &hook("publish", flood), "allow.log = true")]);
     rig.peer("pump").pass("t", "x", 1);
-    rig.alone.log("the others are only counted");
+    rig.alone.log("further lines are dropped");
     let tally = rig.status("loud").tally;
     assert!(tally.log.len() == 100 && tally.log_dropped >= 400, "{tally:?}");
     assert!((1..=400).contains(&rig.alone.lines_with("flood of lines").len()));

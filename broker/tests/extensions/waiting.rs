@@ -1,4 +1,4 @@
-//! A hook that waits holds back its own connection, and no worker.
+//! Tests that a waiting hook pauses only its connection, not the worker.
 
 use std::collections::BTreeSet;
 

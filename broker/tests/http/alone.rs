@@ -58,7 +58,7 @@ fn each_line_of_a_batch_has_its_result_and_a_repeat_publishes_only_what_is_missi
                  {\"topic\": \"a\", \"payloadBase64\": \"AP8=\", \"qos\": 0}\n";
     let first = curl.key("k").post("/topics?qos=1", batch);
     check(&first, 207, "unknown field `topik`");
-    check(&first, 207, "one object a line");
+    check(&first, 207, "one object per line");
     assert_eq!(column(&first, "line"), json!([1, 3, 4, 5]));
     assert_eq!(column(&first, "status"), json!([200, 400, 422, 200]));
     let mended = batch.replace("topik", "topic").replace("true", "7");

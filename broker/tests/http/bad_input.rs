@@ -1,4 +1,4 @@
-//! Requests that are wrong, huge or slow, and those of web pages.
+//! Malformed, oversized, slow and browser-originated requests.
 
 use super::{Raw, check, single, standalone};
 use crate::support::client::Client;
@@ -17,14 +17,14 @@ fn a_wrong_request_is_told_what_to_change_and_publishes_nothing() {
         ("/topics/100%", 400, "%25"),
         ("/topics/a?qos=2", 400, "0 or 1"),
         ("/topics/a?QoS=1", 400, "no parameter"),
-        ("/topics/a?retain=true", 400, "retains nothing"),
+        ("/topics/a?retain=true", 400, "retained messages are disabled"),
         ("/topics/a?messageExpiry=-1", 400, "seconds"),
         ("/topics/a?responseTopic=%23", 400, "wildcard"),
         ("/topics/a?reply=2m", 400, "at most 60s"),
         ("/topics/a?reply=1s&responseTopic=a", 400, "its own reply"),
         ("/topics/a?reply=1s&responseTopic=$share/g/b", 400, "plain topic"),
         ("/topics/$SYS/a", 403, "not allowed to publish"),
-        ("/topics?reply=1s", 400, "a batch has only"),
+        ("/topics?reply=1s", 400, "a batch accepts only"),
         ("/retained/a", 405, "allow: GET"),
         ("/", 404, "POST /topics/TOPIC"),
     ] {
@@ -34,7 +34,7 @@ fn a_wrong_request_is_told_what_to_change_and_publishes_nothing() {
         ("Origin: https://page.example", 403, "web pages"),
         ("Sec-Fetch-Site: cross-site", 403, "web pages"),
         ("Authorization: AWS4-HMAC-SHA256 x", 401, "Basic"),
-        ("Content-Encoding: gzip", 415, "without Content-Encoding"),
+        ("Content-Encoding: gzip", 415, "omit Content-Encoding"),
         ("Idempotency-Key;", 400, "1 to 255"),
         ("x-amz-mqtt5-user-properties: e30=", 400, "NAME"),
     ] {
@@ -43,7 +43,7 @@ fn a_wrong_request_is_told_what_to_change_and_publishes_nothing() {
     check(&curl.post("/topics/a", "large"), 413, "at most 4 bytes");
     check(&curl.post("/topics", ""), 400, "send lines");
     check(&curl.post("/topics", &"{}\n".repeat(1_001)), 413, "1000 lines");
-    check(&curl.key("k").post("/topics/$CONTROL/a", "x"), 400, "no Idempotency-Key");
+    check(&curl.key("k").post("/topics/$CONTROL/a", "x"), 400, "not support Idempotency-Key");
     check(&curl.get("/retained/+"), 400, "wildcards");
     check(&curl.post("/topics/a", "good"), 200, "");
     assert_eq!(device.message().1, b"good");

@@ -1,4 +1,4 @@
-//! Keys and replies among three brokers.
+//! Idempotency keys and replies across three brokers.
 
 use broker_admin_api::Role;
 

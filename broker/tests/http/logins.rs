@@ -1,4 +1,4 @@
-//! Logins and rights are those of MQTT.
+//! Tests that HTTP publishing uses MQTT's authentication and ACLs.
 
 use std::time::Duration;
 
@@ -128,7 +128,7 @@ fn certificates_and_tokens_log_in_and_revocations_and_bans_hold() {
     let device = device.with("--key", pki.path("pump.key").display());
     check(&device.post("/topics/a", "x"), 202, "");
     let until = jiff::Timestamp::now().as_second() + 3_600;
-    // The token's user has no rights, and doesn't get those of the certificate.
+    // The token's user has no permissions and does not inherit the certificate's.
     for (secret, status, text) in [(SECRET, 403, "not allowed to publish"), ("guess", 401, "")] {
         let token = hs256(secret, &json!({"sub": "ann", "exp": until}));
         check(&device.with("--oauth2-bearer", token).post("/topics/a", "x"), status, text);

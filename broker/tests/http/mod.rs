@@ -1,4 +1,4 @@
-//! Publishing by HTTP, with curl. A socket of the test's own sends what curl never would.
+//! HTTP publishing tests with curl, and raw sockets for requests that curl cannot send.
 
 mod alone;
 mod bad_input;

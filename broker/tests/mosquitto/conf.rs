@@ -1,4 +1,4 @@
-//! The broker in place of Mosquitto: started as it is, with its files.
+//! Starting the broker with Mosquitto's command line and files.
 
 use std::net::SocketAddr;
 
@@ -51,7 +51,7 @@ fn password_and_acl_files_decide_and_hang_up_reads_them_again() {
 
     broker.write("acl", "user bob\ntopic a\ntopc b\n");
     broker.signal("HUP");
-    broker.log("acl:3: \"topc\" is none of user, topic and pattern");
+    broker.log("acl:3: \"topc\" is not user, topic or pattern");
     assert_eq!(publish(&mut bob, "b", false), NO_MATCHING_SUBSCRIBERS);
     broker.client("bob's too", Some("bob"), b"bob");
 
@@ -120,7 +120,7 @@ fn who_may_come_in_is_read_again_from_mosquitto_conf_too() {
 
     broker.write("m.conf", "listener PORT 127.0.0.1\nallow_anonymous true\nmax_keepalive 60\n");
     broker.signal("HUP");
-    broker.log("takes effect at the next start");
+    broker.log("take effect at the next start");
     broker.client("nobody's", None, b"");
 }
 
@@ -155,7 +155,7 @@ fn a_configuration_that_can_not_be_honoured_ends_the_program_with_every_line_nam
     let (code, said) = end(&["-c", "m.conf"]);
     assert_eq!(code, Some(3));
     assert!(said.contains("m.conf:1: unknown directive \"lisener\""), "{said}");
-    assert!(said.contains("\nm.conf:3: psk_file can't be honoured"), "{said}");
+    assert!(said.contains("\nm.conf:3: psk_file cannot be applied"), "{said}");
     assert!(said.contains("\nm.conf:4: persistence \"maybe\""), "{said}");
     broker.write("m.conf", "listener PORT\nacl_file acl\n");
     let (code, said) = end(&["run", "--mosquitto-conf", "m.conf"]);
@@ -187,7 +187,7 @@ fn what_is_imported_is_the_configuration_that_runs_and_keeps_what_is_retained() 
     broker.start(&["run", "--config", "broker.toml"]);
     assert_eq!(publish(&mut broker.client("p", None, b""), "kept", true), NO_MATCHING_SUBSCRIBERS);
     assert_eq!(broker.stop().code(), Some(0));
-    // The same folder, by the other way.
+    // The same directory, specified the other way.
     broker.start(&["-c", "m.conf"]);
     let mut client = broker.client("s", None, b"");
     client.subscribe("#", 0);

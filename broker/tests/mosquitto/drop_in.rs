@@ -1,4 +1,4 @@
-//! In place of Mosquitto, the broker loses neither stored data nor a denial.
+//! Tests that replacing Mosquitto preserves stored data and ACL denials.
 
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
@@ -25,7 +25,7 @@ fn test_config(broker: &Mosquitto, lines: &str) -> (i32, String) {
     (output.status.code().unwrap(), text)
 }
 
-/// A running broker with a retained message in the folder `dunlin`.
+/// A running broker with a retained message in the `dunlin` directory.
 fn with_data() -> Mosquitto {
     let mut broker = Mosquitto::new();
     start(&mut broker, "persistence true\n");
@@ -33,7 +33,7 @@ fn with_data() -> Mosquitto {
     broker
 }
 
-/// The same, with the folder as earlier versions left it.
+/// The same, with the directory as earlier versions left it.
 fn with_earlier_data() -> Mosquitto {
     let broker = with_data();
     let _ = std::fs::remove_file(broker.path("dunlin/claimed"));
@@ -117,7 +117,7 @@ fn an_unreadable_denial_of_an_acl_file_is_refused_with_its_line() {
     }
 }
 
-/// A folder whose dynamic-security file gives anonymous clients a role for each ACL, in this order.
+/// A directory whose dynamic-security file gives anonymous clients one role per ACL, in order.
 fn with_roles(acls: &[(&str, &str, bool)]) -> Mosquitto {
     let roles = acls.iter().enumerate().map(|(number, (kind, topic, allow))| {
         let acl = format!(r#"{{"acltype": "{kind}", "topic": "{topic}", "allow": {allow}}}"#);
@@ -136,7 +136,7 @@ fn an_unusable_acl_of_dynamic_security_is_named_with_a_warning_if_it_denies() {
         for allow in [false, true] {
             let (code, output) = test_config(&with_roles(&[(kind, topic, allow)]), PLUGIN);
             assert_eq!(code, 0, "{output}");
-            assert_eq!(output.contains("denies all that it could mean"), !allow, "{output}");
+            assert_eq!(output.contains("broadest matching deny rule"), !allow, "{output}");
             assert!(output.contains("rights:1: "), "{output}");
         }
     }

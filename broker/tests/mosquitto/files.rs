@@ -1,4 +1,4 @@
-//! Mosquitto's files as people save them, and limits as they write them.
+//! Real-world variations of Mosquitto's files and limit settings.
 
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect, packet};
 use crate::support::mosquitto::{Mosquitto, publish};
@@ -62,7 +62,7 @@ fn a_line_of_the_password_file_that_can_not_be_used_keeps_out_its_user_alone() {
         assert_eq!(broker.refusal(Some(username), password), NOT_AUTHORIZED, "{username}");
     }
     broker.log("passwd:1: user \"guest\" has no password");
-    broker.log("passwd:2: a colon ends the user name");
+    broker.log("passwd:2: a username must not contain a colon");
     assert!(!broker.log("passwd:5: ").contains("secret"));
     // An empty password is sent as one.
     let mut client = Client::plain(broker.address);
@@ -172,7 +172,7 @@ fn brokers_that_share_a_folder_keep_their_messages_apart() {
 fn mosquitto_db_is_taken_over_at_the_first_start_unless_it_is_damaged() {
     // It holds the session `c3` of the user `u`, with a subscription to `a/#`.
     let whole = include_bytes!("../../shared/mosquitto/tests/databases/2.0.11.db").as_slice();
-    for (file, logged) in [(whole, "is taken over"), (&whole[..100], "cut short")] {
+    for (file, logged) in [(whole, "imported Mosquitto's data"), (&whole[..100], "truncated")] {
         let mut broker = Mosquitto::new();
         let port = broker.address.port();
         let conf = format!("listener {port} 127.0.0.1\nallow_anonymous true\npersistence true\n");

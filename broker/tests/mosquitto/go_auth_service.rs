@@ -1,4 +1,4 @@
-//! mosquitto-go-auth with a web service that decides about each topic.
+//! mosquitto-go-auth with per-topic authorisation by a web service.
 
 use std::sync::{Arc, Mutex};
 
@@ -132,7 +132,8 @@ fn the_users_of_the_password_file_ask_the_service_what_the_acl_file_does_not_all
     service.answer(&[("*", 500)]);
     let mut ann = log_in(&service.broker, "ann");
     ann.send(&publish_qos1("ann/a", b"", false));
-    let line = eventually("the failure", || service.broker.lines_with("has failed").pop());
+    let line =
+        eventually("the failure", || service.broker.lines_with("provider request failed").pop());
     assert!(line.contains("files+http") && line.contains("500"), "{line}");
 }
 

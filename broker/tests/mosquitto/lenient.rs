@@ -1,5 +1,4 @@
-//! The broker in place of Mosquitto: bridges that announce themselves, and clients whose slips
-//! Mosquitto lets pass.
+//! Incoming bridge connections, and protocol violations that Mosquitto tolerates.
 
 use std::process::{Command, Stdio};
 

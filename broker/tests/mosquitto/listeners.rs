@@ -1,5 +1,5 @@
-//! Listeners of one mosquitto.conf with nothing in common: the real clients of Mosquitto against two of
-//! them, each with its own certificate, passwords and rights, one behind a mount point.
+//! Per-listener settings: Mosquitto's clients against two listeners with separate certificates,
+//! passwords and ACLs, one with a mount point.
 
 use std::net::SocketAddr;
 use std::process::{Command, Output};
@@ -23,7 +23,7 @@ fn local(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
 
-/// Two listeners with TLS, of different authorities, in two folders beside the configuration.
+/// Two TLS listeners with different CAs, in two directories next to the configuration.
 struct Two {
     broker: Mosquitto,
     inner: Pki,
@@ -105,7 +105,7 @@ fn mosquittos_clients_find_each_listeners_own_certificate_passwords_rights_and_t
         lines
     };
     assert_eq!(read(outside, OUTER_CA, &eve, "2"), ["plant/a a", "plant/b plant/b"]);
-    // Behind the mount point, what its rights let through, by the name without it.
+    // The client receives the topics that its ACLs allow, without the mount point.
     assert_eq!(read(inside, INNER_CA, &bob, "1"), ["a a"]);
 }
 

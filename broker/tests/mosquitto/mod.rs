@@ -1,4 +1,4 @@
-//! The broker in place of Mosquitto.
+//! Mosquitto compatibility tests.
 
 mod conf;
 mod control;

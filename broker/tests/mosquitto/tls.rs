@@ -1,4 +1,4 @@
-//! A user of Mosquitto keeps all certificates: those that mosquitto-tls(7) makes, with Mosquitto's own clients.
+//! Compatibility with certificates created as in mosquitto-tls(7), using Mosquitto's clients.
 
 use std::process::{Command, Output};
 
@@ -6,7 +6,7 @@ use test_kit::Openssl;
 
 use crate::support::mosquitto::Mosquitto;
 
-/// A broker's folder with certificates in it; `None` where a program is not installed.
+/// A broker directory with certificates; `None` if a required tool is not installed.
 fn with_certificates(lines: &str) -> Option<(Mosquitto, Openssl)> {
     let broker = Mosquitto::new();
     test_kit::program("mosquitto_pub")?;
@@ -104,7 +104,7 @@ fn who_trusts_the_root_alone_can_verify_a_broker_whose_certfile_has_the_leaf_alo
         ));
         assert_eq!(shown.trim(), if expected.is_ok() { "2" } else { "1" }, "{authorities:?}");
         if expected.is_err() {
-            broker.log("the client does not trust who issued the broker's certificate");
+            broker.log("the client does not trust the issuer of the broker's certificate");
         }
         broker.stop();
     }

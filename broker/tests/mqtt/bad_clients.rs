@@ -1,4 +1,4 @@
-//! Clients that cost as much as they can: what they cost is bounded, and others are served meanwhile.
+//! Tests that abusive clients use bounded resources and do not starve others.
 
 use crate::support::broker::Broker;
 use crate::support::client::{Client, SUBACK, connect, packet, subscribe_to_a_hundred};

@@ -1,4 +1,4 @@
-//! What a broker does beside routing messages, as a process and over its configuration.
+//! Configurable broker features beyond message routing.
 
 use std::collections::HashMap;
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! Limits of connections, and clients that cost as much as they can.
+//! Connection limits and abusive clients.
 
 use broker_cluster::threads::AdmissionLimits;
 use broker_policy::{Client as ClientRecord, Policy, Quotas, Record};

@@ -1,5 +1,5 @@
-//! Sessions in memory whose clients come back on other connections while messages are published: every
-//! acknowledged message comes, in order, and those of QoS 2 once.
+//! Handover of in-memory sessions under traffic: every acknowledged message arrives in order, and
+//! exactly once at QoS 2.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! A broker whose memory becomes scarce.
+//! Broker behaviour under memory pressure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -75,7 +75,7 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
     // The reader reads nothing, so all that is published for it waits.
     let is_held_back = Arc::new(AtomicBool::new(false));
     let mut publishers = vec![fill_to_the_first_mark(&broker, &is_held_back)];
-    broker.process.log("memory is scarce: the heaviest publishers are not read");
+    broker.process.log("memory pressure is high: pausing the heaviest publishers");
     let held_back = r#"publishers_held_back_total{reason="memory"}"#;
     eventually("the heaviest publisher waits", || broker.metric(held_back) > 0);
     is_held_back.store(true, Ordering::Relaxed);
@@ -92,7 +92,7 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
         None => true,
     });
     assert!(refused, "nobody was refused");
-    broker.process.log("memory is very scarce: new clients are refused");
+    broker.process.log("memory pressure is critical: new clients are refused");
     assert!(broker.metric(r#"limits_applied_total{limit="memory"}"#) > 0);
     assert_eq!(broker.metric("memory_pressure"), 2);
     // Who is in is served.
@@ -108,7 +108,7 @@ fn scarce_memory_stops_the_heaviest_publishers_then_refuses_newcomers_and_passes
             reader.try_send(&[0x40, 2, id[0], id[1]]).is_ok()
         }) {}
     });
-    broker.process.log("memory is not scarce any more");
+    broker.process.log("memory pressure has cleared");
     eventually("newcomers come in again", || {
         let mut client = Client::plain(broker.process.listener("plain"));
         client.connect("late", Some("pump"), b"secret") == 0

@@ -1,4 +1,4 @@
-//! A listener behind a proxy: who is there is who the proxy says.
+//! Client identity from the PROXY protocol header.
 
 use crate::support::client::{CONNACK, Client, connect};
 use crate::support::metrics::number;
@@ -55,7 +55,7 @@ fn the_client_that_a_proxy_names_is_counted_and_logged_whatever_the_header() {
         let (refused, _second) = connects("second");
         assert_eq!(refused, 0x97, "{client}");
         let line = |text: &str| broker.log_with(&[text, client]);
-        line("client has proved itself");
+        line("client authenticated");
         drop(first);
         line("connection ended");
     }
@@ -110,6 +110,6 @@ fn a_proxy_that_ends_tls_names_the_user_only_by_a_verified_certificate() {
     }
     assert_eq!(answer(&with_tls(5, 0, "\0realm\0pump"), "p-2").0, Some(0x86));
     assert_eq!(answer(&with_tls(5, 0, "pump"), "q").0, Some(0x87));
-    broker.log("does not begin as clientid_prefixes");
+    broker.log("must start with a prefix from clientid_prefixes");
     assert!(std::net::TcpStream::connect(("127.0.0.2", broker.address.port())).is_err());
 }

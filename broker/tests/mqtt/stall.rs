@@ -1,4 +1,4 @@
-//! Clients that stop reading, workers that stall or fail, and storms of clients that come back.
+//! Clients that stop reading, workers that stall or fail, and reconnect storms.
 
 use std::io::Write as _;
 use std::net::Shutdown;

@@ -1,4 +1,4 @@
-//! What carries MQTT beside TCP and TLS: WebSocket, Unix sockets, proxies in front.
+//! MQTT over WebSocket, Unix sockets and proxies.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;

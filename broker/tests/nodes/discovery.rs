@@ -1,4 +1,4 @@
-//! Peers that are found by way of a Kubernetes API server, or of etcd.
+//! Peer discovery through a Kubernetes API server or etcd.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -127,7 +127,7 @@ async fn a_role_that_may_list_but_not_watch_is_named_and_a_list_that_works_does_
     let Discovery::Watched(found) = &discovery else { panic!("no watch") };
     let found = || found.clone().now();
     soon("what is listed counts", || found().0.contains("127.0.0.9:7000")).await;
-    assert!(problem(&discovery).contains("has not answered yet"), "no watch is open yet");
+    assert!(problem(&discovery).contains("has not responded yet"), "no watch is open yet");
     api.events.send_replace(String::new());
     soon("the missing right is named", || {
         problem(&discovery).contains("may not watch endpointslices.discovery.k8s.io")

@@ -1,4 +1,4 @@
-//! Peers that are found by way of a real Kubernetes API server, over TLS and with a token.
+//! Peer discovery through a real Kubernetes API server, with TLS and a token.
 
 use std::path::PathBuf;
 
@@ -56,7 +56,7 @@ async fn a_real_api_server_is_listed_and_watched_and_a_wrong_token_is_named() {
     });
     let Discovery::Watched(found) = &mut discovery else { panic!("no watch") };
     soon("the wrong token is named", || {
-        found.now().1.is_some_and(|problem| problem.contains("does not take the broker's token"))
+        found.now().1.is_some_and(|problem| problem.contains("rejected the broker's token"))
     })
     .await;
     std::fs::write(&token_file, format!("{}\n", admin.token)).unwrap();

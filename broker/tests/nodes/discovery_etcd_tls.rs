@@ -1,4 +1,4 @@
-//! etcd that shows a certificate, and asks for one.
+//! Peer discovery through etcd with mutual TLS.
 
 use std::path::{Path, PathBuf};
 
@@ -47,8 +47,8 @@ async fn etcd_with_tls_is_asked_with_a_certificate_and_what_is_wrong_with_either
         identity: identity.cloned(),
         ..registered(address, end)
     };
-    let untrusted = "is not to be trusted by peers.discovery.etcd.ca_file";
-    let distrusted = "name one by peers.discovery.etcd.certificate_file and key_file";
+    let untrusted = "cannot verify etcd's certificate: set peers.discovery.etcd.ca_file";
+    let distrusted = "set peers.discovery.etcd.certificate_file and key_file";
     for (ca_file, identity, says) in [
         (&foreign, Some(&mine), untrusted),
         (&trusted, None, distrusted),

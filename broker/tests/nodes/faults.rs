@@ -1,4 +1,4 @@
-//! Nodes that are killed and restarted while everyone proposes.
+//! Node crashes and restarts during concurrent Raft proposals.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

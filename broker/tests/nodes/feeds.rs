@@ -1,4 +1,4 @@
-//! Feeds over the nodes of a cluster.
+//! Integration queues (feeds) across cluster nodes.
 
 use broker_cluster::Speaks;
 use broker_cluster::feeds::{Feeds, Member};

@@ -1,4 +1,4 @@
-//! Two ends of a peer link, with a network between them that can fall silent.
+//! Peer links over a network that can drop all traffic.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};

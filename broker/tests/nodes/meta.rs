@@ -1,4 +1,4 @@
-//! The meta group over three nodes.
+//! The Raft group on three nodes.
 
 use std::time::Duration;
 
@@ -221,7 +221,7 @@ async fn a_removed_node_serves_no_more_also_after_a_restart() {
     assert_ne!(c.meta.status().phase, MetaPhase::Serving);
     // The leader says why its copy of the state counts no more.
     let refused = c.links.request(a.id, CONFIRM, &[]).await.unwrap_err();
-    assert!(refused.to_string().contains("is no member of this cluster"), "{refused}");
+    assert!(refused.to_string().contains("is not a member of this cluster"), "{refused}");
     // It has no say in who leads, and the others are not disturbed by it.
     add_user("tap", &b, &[&a, &b]).await;
     assert_ne!(c.meta.status().phase, MetaPhase::Serving);
@@ -364,7 +364,7 @@ async fn peers_of_another_cluster_or_authority_are_refused_by_name() {
     // server's name that is wrong.
     soon("foreign cluster", refused("stray-1", "certificate refused")).await;
     soon("foreign authority", refused("stray-2", "certificate refused")).await;
-    soon("foreign name", refused("stray-3", "calls itself fleet-3")).await;
+    soon("foreign name", refused("stray-3", "is named fleet-3")).await;
     assert_eq!(a.links.status().live, []);
     for node in [b, c, d] {
         assert_eq!(node.links.status().live, []);

@@ -1,4 +1,4 @@
-//! Records with owners over three nodes.
+//! Record ownership on three nodes.
 
 use broker_cluster::Speaks;
 use broker_cluster::meta::{CheckedState, MetaTiming, ProposeError};

@@ -1,4 +1,4 @@
-//! Retained messages over the nodes of a cluster.
+//! Replication of retained messages.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};

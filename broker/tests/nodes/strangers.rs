@@ -1,4 +1,4 @@
-//! Peers that are let in by their certificate and then misbehave: refused, named, and no harm to others.
+//! Tests that authenticated peers that misbehave are rejected, reported and isolated.
 
 use broker_cluster::{FRAME_BODY_BYTES_MAX, NodeId, RefusalKind};
 use broker_tls::{PeerTls, peer_server_name};
@@ -103,7 +103,7 @@ async fn a_hello_that_can_not_be_read_is_refused_and_the_certificate_named() {
     stranger.say_hello(&[9, 9, 9]).await;
     let (kind, reason) = stranger.receive().await.unwrap();
     assert_eq!(kind, REFUSED);
-    assert!(String::from_utf8(reason).unwrap().contains("no HELLO"));
+    assert!(String::from_utf8(reason).unwrap().contains("not a HELLO"));
     scene.check(RefusalKind::Hello, "stranger", None).await;
 }
 
@@ -145,7 +145,7 @@ async fn another_brokers_name_or_node_id_or_cluster_is_refused_and_named() {
     stranger.say_hello(&hello(CLUSTER_ID, 9, "good")).await;
     assert_eq!(stranger.receive().await.unwrap().0, REFUSED);
     let reason = scene.check(RefusalKind::Name, "stranger", Some(9)).await;
-    assert!(reason.contains("calls itself good, its certificate calls it stranger"), "{reason}");
+    assert!(reason.contains("is named good, but its certificate is for stranger"), "{reason}");
 
     // The good one's, which is linked.
     let mut stranger = scene.stranger("stranger").await;
@@ -166,5 +166,5 @@ async fn another_brokers_name_or_node_id_or_cluster_is_refused_and_named() {
     stranger.say_hello(&hello("01KOTHER", 9, "stranger")).await;
     assert_eq!(stranger.receive().await.unwrap().0, REFUSED);
     let reason = scene.check(RefusalKind::Cluster, "stranger", Some(9)).await;
-    assert!(reason.contains("is of cluster 01KOTHER, this is cluster 01KTEST"), "{reason}");
+    assert!(reason.contains("belongs to cluster 01KOTHER, this is cluster 01KTEST"), "{reason}");
 }

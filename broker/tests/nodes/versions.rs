@@ -1,4 +1,4 @@
-//! Brokers of different versions: what they speak to each other, and what the cluster writes.
+//! Mixed-version clusters: peer protocol negotiation and feature levels.
 
 use std::time::Duration;
 
@@ -55,9 +55,7 @@ async fn a_peer_without_a_version_in_common_is_refused_and_both_are_named() {
     let theirs = Speaks { program: "9.9.9".to_owned(), ..wire(7, 9) };
     let (a, b) = pair(theirs, Speaks::default()).await;
     let reason = refused_by(&b.links, RefusalKind::Version).await;
-    for part in
-        ["runs version 9.9.9 and speaks link protocol 7 to 9", "1 to 2", "upgrade the older"]
-    {
+    for part in ["runs version 9.9.9 with link protocol 7 to 9", "1 to 2", "upgrade the older"] {
         assert!(reason.contains(part), "{reason}");
     }
     // And it hears why.
@@ -75,7 +73,7 @@ async fn a_peer_that_does_not_know_the_clusters_feature_level_is_let_go_and_refu
     soon("link", || a.links.is_live(NodeId(2))).await;
     b.links.set_feature_level(2);
     let reason = refused_by(&b.links, RefusalKind::FeatureLevel).await;
-    for part in ["version 0.0.9", "up to 1", "the cluster is at 2", "run the version there"] {
+    for part in ["version 0.0.9", "up to 1", "the cluster is at 2", "upgrade it to the version"] {
         assert!(reason.contains(part), "{reason}");
     }
     soon("down", || !a.links.is_live(NodeId(2))).await;

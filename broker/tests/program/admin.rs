@@ -1,4 +1,4 @@
-//! The admin API over TLS: who may ask, and what it says to those who ask wrongly.
+//! The admin API over TLS: authorisation and error responses.
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, ClusterView, DrainRequest,
@@ -193,7 +193,7 @@ fn a_broker_is_not_ready_before_its_listeners_are_open() {
     assert_eq!(broker.call("POST", path::DRAIN, &json(&DrainRequest::begin(100))).0, 200);
     let other = eventually("the port is given up", || std::net::TcpListener::bind(address).ok());
     assert_eq!(broker.call("POST", path::DRAIN, &json(&DrainRequest::end())).0, 200);
-    broker.process.log("can't listen, trying again");
+    broker.process.log("cannot listen, retrying");
     let (code, why) = broker.call("GET", path::READYZ, "");
     assert!(code == 503 && why.contains(r#"the listener "plain""#), "{code} {why}");
     drop(other);
@@ -213,7 +213,7 @@ fn a_move_takes_so_many_clients_from_a_broker_that_stays_ready_and_keeps_a_note(
 
     let long = format!(r#"{{"clients": 1, "note": "{}"}}"#, "x".repeat(1_025));
     for (body, part) in
-        [(&*long, "at most 1024"), (r#"{"clients": 1, "clients_per_second": 0}"#, "give 1 to")]
+        [(&*long, "at most 1024"), (r#"{"clients": 1, "clients_per_second": 0}"#, "must be 1 to")]
     {
         let (code, answer) = ask(body);
         assert!(code == 422 && answer.contains(part), "{code} {answer}");

@@ -1,4 +1,4 @@
-//! What the program says when it is called in the wrong way or asked about itself.
+//! Command-line usage errors, help and version output.
 
 use test_servers::Pki;
 

@@ -1,4 +1,4 @@
-//! What a broker holds that has nothing to do.
+//! Resource usage of an idle broker.
 
 use crate::support::mosquitto::Mosquitto;
 

@@ -1,4 +1,4 @@
-//! One broker as a process: founded, given a policy, used, reloaded, stopped.
+//! The broker process lifecycle: bootstrap, policy, traffic, reload and shutdown.
 
 use std::time::Instant;
 

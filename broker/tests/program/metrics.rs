@@ -1,4 +1,4 @@
-//! The numbers of a broker that stands alone, over plain HTTP.
+//! Stand-alone broker metrics over plain HTTP.
 
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect, packet};
 use crate::support::eventually;
@@ -33,7 +33,7 @@ fn a_broker_alone_tells_numbers_and_health_and_nothing_else() {
     for (path, status, body) in [
         ("/healthz", 200, "ok\n"),
         ("/readyz", 200, "ok\n"),
-        ("/v1/status", 404, "here are /metrics, /healthz and /readyz, for GET"),
+        ("/v1/status", 404, "this port serves only GET /metrics, /healthz and /readyz"),
     ] {
         assert_eq!(get(broker.metrics, path).unwrap(), (status, body.to_owned()), "{path}");
     }

@@ -1,4 +1,4 @@
-//! The broker as a program: its command line, signals, log, metrics and admin API.
+//! Tests of the broker binary: command line, signals, logging, metrics and admin API.
 
 mod admin;
 mod command_line;

@@ -1,4 +1,4 @@
-//! How the broker starts and what signals do, for who starts it as Mosquitto is started.
+//! Mosquitto-compatible start-up and signal handling.
 
 use std::fs::Permissions;
 use std::io::{BufRead as _, BufReader};
@@ -81,7 +81,7 @@ fn usr1_and_usr2_are_answered_in_the_log_and_end_nothing() {
     assert_eq!(broker.stop().code(), Some(0));
     broker.start_with(&format!("persistence true\npersistence_location .\n{OPEN}"));
     broker.signal("USR1");
-    broker.log("on the disk already");
+    broker.log("already on disk");
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
         return test_kit::left_out("running as root, to become the user nobody");
     };
     broker.start(&["-c", "m.conf"]);
-    broker.log_with(&["passwd", "can't be read again"]);
+    broker.log_with(&["passwd", "cannot be reloaded"]);
     let pid = std::fs::read_to_string(broker.path("run/pid")).unwrap();
     let threads = std::fs::read_dir(format!("/proc/{}/task", pid.trim())).unwrap();
     let ids = format!("Uid:\t{nobody}\t{nobody}\t{nobody}\t{nobody}\n");
@@ -211,7 +211,7 @@ fn a_broker_that_root_starts_becomes_the_user_that_is_named_and_goes_on_as_befor
     publish(&mut client, "t", true);
     std::fs::rename(broker.path("log/m.log"), broker.path("log/old")).unwrap();
     broker.signal("HUP");
-    broker.log_with(&["passwd", "policy files are refused, the old policy stays"]);
+    broker.log_with(&["passwd", "policy files rejected; keeping the old policy"]);
     eventually("a new log file", || broker.path("log/m.log").exists());
     for name in ["log/old", "log/m.log", "data/dunlin", "data/dunlin/lock"] {
         assert_eq!(std::fs::metadata(broker.path(name)).unwrap().uid(), nobody, "{name}");
@@ -251,12 +251,12 @@ fn a_broker_that_root_starts_without_a_user_becomes_mosquitto_where_the_data_fol
     chown(broker.path("data"), Some(mosquitto), None).unwrap();
     broker.start(&["-c", "m.conf"]);
     assert!(is_run_by(&broker, mosquitto));
-    // The folder of the socket is root's.
+    // Root owns the socket's directory.
     for name in ["data/dunlin", "m.sock"] {
         assert_eq!(std::fs::metadata(broker.path(name)).unwrap().uid(), mosquitto, "{name}");
     }
     broker.signal("HUP");
-    broker.log("policy files are in force");
+    broker.log("policy files applied");
     broker.stop();
     assert!(broker.lines_with("at the next start").is_empty(), "nothing has changed");
 

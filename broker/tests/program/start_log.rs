@@ -1,4 +1,4 @@
-//! What is logged, where to, and that nobody waits for whoever reads it.
+//! Log content and destinations, and non-blocking logging with a slow reader.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
@@ -48,7 +48,7 @@ fn a_log_that_nobody_reads_stops_no_client_and_says_later_how_much_is_missing() 
     // Until the queue has drained, it may drop the last line too.
     let missing = eventually("the missing lines are counted", || {
         drop(broker.client("c", None, b""));
-        lines.try_iter().find(|line| line.contains("lines are missing in the log"))
+        lines.try_iter().find(|line| line.contains("log lines were dropped"))
     });
     assert!(missing.contains("lines="), "{missing}");
     assert!(test_kit::signal("TERM", child.id()));
@@ -70,8 +70,8 @@ fn the_log_file_is_written_and_opened_anew_at_hup_for_logrotate() {
     assert!(text.lines().all(|line| line.starts_with("T2")), "{text}");
     std::fs::rename(broker.path("m.log"), broker.path("m.log.1")).unwrap();
     broker.signal("HUP");
-    holds("m.log", "policy files are in force");
-    assert!(!holds("m.log.1", "started").contains("policy files are in force"));
+    holds("m.log", "policy files applied");
+    assert!(!holds("m.log.1", "started").contains("policy files applied"));
     assert_eq!(broker.stop().code(), Some(0));
     assert!(std::fs::read_to_string(broker.path("m.log")).unwrap().contains("stopped"));
     assert_eq!(broker.lines(), Vec::<String>::new(), "standard error is not named");
@@ -99,5 +99,5 @@ fn a_start_that_fails_says_why_whatever_is_logged() {
 #[test]
 fn a_log_file_that_cannot_be_written_does_not_end_the_start() {
     let broker = Mosquitto::started(&format!("log_dest file no/such/folder\n{OPEN}"));
-    broker.log("the log file no/such/folder can't be opened");
+    broker.log("cannot open the log file no/such/folder");
 }

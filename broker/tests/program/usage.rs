@@ -1,4 +1,4 @@
-//! A broker's status says how full it is.
+//! Resource usage in the broker's status.
 
 use crate::support::broker::Broker;
 use crate::support::client::{Client, connect, publish_qos1};

@@ -147,7 +147,7 @@ fn threads_metrics_and_the_queue_exist_only_while_the_rule_does() {
     broker.until_problem("r", "503");
     assert_eq!((threads(), has_metrics()), (2, true));
     broker.edit("");
-    broker.alone.log("a queue is deleted");
+    broker.alone.log("deleted a queue");
     eventually("the threads end", || threads() == 0 && !has_metrics());
     broker.edit(&service.tables(ALL, &[POST]));
     broker.drained("r");
@@ -202,7 +202,7 @@ fn a_replay_pushes_no_waiting_message_out() {
     service.answer(503);
     broker.publish("in", &["3"]);
     broker.alone.log("a message became a dead letter");
-    broker.alone.log("sink web: the service answered 503");
+    broker.alone.log("sink web: the service returned 503");
     assert_eq!(broker.take(path::DEAD_LETTERS_REPLAY, "r"), (1, 1));
     service.answer(200);
     assert_eq!(broker.dead_letters("r")[0].payload, "2");

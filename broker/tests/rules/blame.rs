@@ -1,4 +1,4 @@
-//! Whether a message or its target is at fault is found out by trying other messages.
+//! Poison-message detection: other messages show whether a message or its target is at fault.
 
 use std::sync::{Arc, Mutex, RwLock};
 
@@ -9,7 +9,7 @@ use super::single::Single;
 use super::{database, insert, rule};
 
 const ALL: &str = r#"SELECT * FROM "in""#;
-const WAIT: &str = "messages wait until one passes";
+const WAIT: &str = "messages stay queued until one is accepted";
 
 fn into_postgres(postgres: &Postgres, statement: &str, is_ordered: bool) -> Single {
     let sink = database("postgresql", &postgres.server, &postgres.server.address());

@@ -1,4 +1,4 @@
-//! From a PUBLISH to a row, and the mistakes on that way.
+//! Rules that write to databases, including error cases.
 
 use std::process::Command;
 

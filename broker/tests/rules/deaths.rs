@@ -1,4 +1,4 @@
-//! Messages that a broker dies at, or could.
+//! Messages that crash a broker, or could.
 
 use super::single::Single;
 use super::{republish, rule};

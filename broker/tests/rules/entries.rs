@@ -1,5 +1,5 @@
-//! Messages that no client publishes now pass the schemas too: those of rules, bridges and the console,
-//! and the wills and delayed messages of the replicated state.
+//! Schema validation of messages from rules, bridges and the console, and of replicated wills and
+//! delayed messages.
 
 use broker_admin_api::{DeadLetterList, ErrorBody, FlaggedList, PublishAnswer, path};
 use mqtt_client::{Message, Options, QoS, Session};

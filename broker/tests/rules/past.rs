@@ -1,4 +1,4 @@
-//! Rules that start in the past of a stream.
+//! Rules that backfill from a stream's history.
 
 use broker_admin_api::IntegrationState::Running;
 use broker_admin_api::{IntegrationStatus, StreamMessage, StreamPage, path};

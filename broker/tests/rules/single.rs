@@ -1,4 +1,4 @@
-//! A stand-alone broker with rules, and its socket.
+//! Test fixture: a stand-alone broker with rules, and its admin socket.
 
 use std::path::PathBuf;
 
@@ -58,7 +58,7 @@ impl Single {
     }
 
     pub(crate) fn edit(&self, tables: &str) {
-        self.reload(tables, "policy files are in force");
+        self.reload(tables, "policy files applied");
     }
 
     pub(crate) fn client(&self, client_id: &str) -> Client {

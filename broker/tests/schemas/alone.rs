@@ -16,7 +16,7 @@ use crate::support::eventually;
 use crate::support::metrics::{get, number};
 use crate::support::process::program;
 
-const REFUSED: &str = "what was in force stays";
+const REFUSED: &str = "invalid configuration; keeping the previous one";
 
 /// What `mqtt-broker check` says if it fails.
 fn complaint(broker: &Single) -> Option<String> {
@@ -76,13 +76,13 @@ fn a_broken_or_incompatible_edit_is_refused_in_words_and_the_schema_in_force_sta
     let file = |name| table("t", "", &[&format!("json_schema.file = {:?}", broker.path(name))]);
     for (tables, said) in [
         (file("bad.json"), "bad.json: line 2, column"),
-        (file("missing.json"), "missing.json can't be read"),
+        (file("missing.json"), "missing.json cannot be read"),
         (file("empty.json"), "empty.json is empty"),
         (file("long.json"), "long.json is too long"),
-        (file("data"), "it is not a plain file"),
+        (file("data"), "not a regular file"),
         (table("t", "", &[&first, &narrower]), "version 2 is not backward compatible"),
         (table("t", "transform = 'SELECT ('", &[&first]), "transform: line 1"),
-        (table("t", "", &[&first]).repeat(2), "give each its own name"),
+        (table("t", "", &[&first]).repeat(2), "name: must be unique"),
     ] {
         broker.reload(&tables, REFUSED);
         broker.alone.log(said);
@@ -111,7 +111,7 @@ fn the_broker_answers_on_its_socket_while_a_reload_is_at_work() {
     assert_eq!(broker.call::<Vec<IntegrationStatus>>("GET", path::INTEGRATIONS, ""), []);
     pipe.write_all(&text).unwrap();
     drop(pipe);
-    broker.alone.log("policy files are in force");
+    broker.alone.log("policy files applied");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn each_version_counts_its_messages_and_a_deleted_schema_leaves_nothing() {
     broker.edit(&with(&format!("retired = true, {first}")));
     assert_refused(&mut pumps[0], "t", GOOD, "schema t: ");
     assert_eq!(counts(), [4, 2, 3]);
-    broker.alone.log_with(&["a message failed a schema", "client_id", "reason"]);
+    broker.alone.log_with(&["a message failed schema validation", "client_id", "reason"]);
     assert_eq!(broker.call::<Vec<IntegrationStatus>>("GET", path::INTEGRATIONS, ""), []);
     broker.edit("");
     pumps.iter_mut().for_each(|pump| assert_passes(pump, "t", BAD));
@@ -183,5 +183,5 @@ fn diverted_and_flagged_messages_survive_a_kill_and_a_stricter_outcome() {
     assert_refused(&mut broker.client("pump"), "f", BAD, TOO_HOT);
     assert_eq!(flagged(&broker).messages[0].reason, TOO_HOT);
     broker.edit("");
-    broker.alone.log("a queue is deleted");
+    broker.alone.log("deleted a queue");
 }

@@ -1,4 +1,4 @@
-//! Schemas as records of a cluster.
+//! Schemas replicated across a cluster.
 
 use broker_admin_api::IntegrationState::{Failed, Running, Starting};
 use broker_admin_api::SchemaOutcome::{Disconnected, Diverted, Flagged, Refused};
@@ -197,7 +197,7 @@ fn a_record_that_does_not_compile_lets_no_bad_message_through_before_or_after_a_
     assert_passes(&mut pump, "t", GOOD);
     assert_refused(&mut pump, "t", BAD, TOO_HOT);
     assert_eq!(broker.metric(r#"schema_up{schema="t"}"#), 0);
-    assert!(problems(broker).contains(&"Schema t can't be compiled".to_owned()));
+    assert!(problems(broker).contains(&"Schema t cannot be compiled".to_owned()));
     broker.process.stop();
     broker.restart();
     let mut pump = eventually("it serves", || broker.try_log_in("pump", "pump"));

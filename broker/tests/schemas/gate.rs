@@ -1,4 +1,4 @@
-//! The gate of a worker: a message's way through it, and publishers that keep it busy.
+//! Message validation on a worker, including under heavy publishing load.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -24,10 +24,10 @@ fn the_way_of_a_message_has_the_verdict_of_its_schemas_and_follows_a_diversion()
     };
     assert_eq!(way("other", Some(BAD)).schemas, None);
     assert_eq!(way("r", Some(GOOD)).schemas.unwrap(), "it passes");
-    assert!(way("r", None).schemas.unwrap().contains("give a payload"));
+    assert!(way("r", None).schemas.unwrap().contains("enter a payload"));
     assert_eq!(way("r", Some(BAD)).drop_reason, Some(format!("schema r: {TOO_HOT}")));
     let diverted = way("d", Some(BAD));
-    assert_eq!(diverted.schemas, Some(format!("it goes to bad/d after schema d: {TOO_HOT}")));
+    assert_eq!(diverted.schemas, Some(format!("it is diverted to bad/d by schema d: {TOO_HOT}")));
     assert_eq!((diverted.counts.delivered, diverted.drop_reason), (1, None));
 }
 
@@ -70,7 +70,7 @@ fn repeats_and_too_many_messages_are_refused_until_the_next_connection() {
     for _ in 0..2 {
         let mut pump = broker.client("pump");
         assert_passes(&mut pump, "t", b"1");
-        assert_refused(&mut pump, "t", b"1", "repeats the one before it");
+        assert_refused(&mut pump, "t", b"1", "duplicates the previous one");
         assert_passes(&mut pump, "t", b"2");
         assert_refused(&mut pump, "t", b"3", "more than 3 messages");
     }
@@ -80,5 +80,5 @@ fn repeats_and_too_many_messages_are_refused_until_the_next_connection() {
 fn a_connection_that_ends_with_too_few_messages_is_reported() {
     let broker = Single::started(&table("t", "behaviour.messages_min = 2", &[&json_schema("{}")]));
     assert_passes(&mut broker.client("terse"), "t", b"1");
-    broker.alone.log_with(&["a message failed a schema", "terse"]);
+    broker.alone.log_with(&["a message failed schema validation", "terse"]);
 }

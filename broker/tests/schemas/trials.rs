@@ -1,4 +1,4 @@
-//! The routes that try, infer, decode and describe schemas.
+//! Routes that test, infer, decode and describe schemas.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,5 +1,5 @@
-//! A broker and the console's routes against the reference authoriser, over generated MqttAcls and
-//! every way into and out of a topic.
+//! Compares the broker and console routes with the reference authoriser, using generated MqttAcls
+//! on every publish and delivery path.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +54,10 @@ fn a_stored_denial_with_another_brokers_placeholder_is_logged_at_startup() {
     world.upsert(vec![Record::Role(Role { acls, ..Role::new("old") })]);
     world.broker.process.stop();
     world.broker.restart();
-    assert_eq!(world.broker.process.log("a stored Deny has a mistaken placeholder")["role"], "old");
+    assert_eq!(
+        world.broker.process.log("a stored Deny has an unsupported placeholder")["role"],
+        "old"
+    );
 }
 
 fn configure(raw: &mut RawConfig) {

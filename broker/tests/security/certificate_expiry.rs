@@ -1,4 +1,4 @@
-//! A broker that stands alone tells when the certificates in its files expire.
+//! Certificate expiry reporting on a stand-alone broker.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -38,7 +38,7 @@ fn each_file_has_a_metric_and_one_warning_and_both_follow_what_is_in_use() {
          require_certificate true\n",
     );
     broker.log_with(&["a certificate expires soon", "server.crt", "CN=server"]);
-    broker.log_with(&["a certificate expires soon", "ca.crt", "put a renewed one"]);
+    broker.log_with(&["a certificate expires soon", "ca.crt", "with a renewed certificate"]);
     assert_eq!(
         (end_of(&broker, "server.crt"), end_of(&broker, "ca.crt")),
         (Some(server), Some(ca))

@@ -1,4 +1,4 @@
-//! Who gets in: TLS, certificates, revocation, sources of identity and roles.
+//! Security tests: TLS, certificates, revocation, identity providers and roles.
 
 mod authorisation;
 mod certificate_expiry;

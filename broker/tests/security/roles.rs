@@ -177,7 +177,7 @@ fn the_audit_names_who_acted_and_who_was_refused_and_no_secret_is_kept() {
     let line = audited(broker, "created", "operator");
     assert!(line.subject == "ci" && line.detail.contains("viewer"), "{line:?}");
     Caller::bearer(broker, &ci).gets(path::BACKUP, 403, "needs the role administrator");
-    Caller::bearer(broker, &format!("x{ci}")).gets(path::STATUS, 401, "wrong");
+    Caller::bearer(broker, &format!("x{ci}")).gets(path::STATUS, 401, "invalid or revoked");
     let _client = broker.plain("pump-1");
     Caller::ada(broker, Operator).call(
         "POST",
@@ -200,7 +200,7 @@ fn a_binding_limits_a_connection_that_is_open_already() {
     post(broker, path::BINDINGS, &json!({"name": "k8s:ada", "role": "viewer"}), 200, "");
     ada.gets(path::BINDINGS, 403, "you have the role viewer");
     post(broker, path::BINDINGS, &json!({"name": "k8s:ada", "role": null}), 200, "");
-    ada.gets(path::STATUS, 403, "locks this name out");
+    ada.gets(path::STATUS, 403, "denies access to this name");
     post(broker, path::BINDINGS_REMOVE, &json!({"name": "k8s:ada"}), 200, "");
     ada.gets(path::WHOAMI, 200, "administrator");
 }
@@ -219,7 +219,7 @@ fn a_wrong_token_or_binding_is_told_what_to_change() {
         (path::BINDINGS, json!({"name": "ada"}), "role"),
         (path::BINDINGS, json!({"name": "a\n", "role": null}), "control characters"),
         (path::BINDINGS, json!({"name": "token:ci", "role": null}), "revoke"),
-        (path::BINDINGS, json!({"name": "mqtt-operator", "role": null}), "needs every right"),
+        (path::BINDINGS, json!({"name": "mqtt-operator", "role": null}), "needs full access"),
         (path::BINDINGS, json!({"name": "operator", "role": "viewer"}), "could not undo"),
     ] {
         post(broker, path, &body, 422, part);

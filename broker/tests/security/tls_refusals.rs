@@ -1,4 +1,4 @@
-//! What the log says of clients whose TLS handshake fails, with the clients that cause it.
+//! Log messages for failed TLS handshakes, with real clients.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -41,12 +41,12 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
     };
     let port = format!("port-{}", broker.address.port());
     for (options, expected) in [
-        ("", &["no certificate that can be used"][..]),
+        ("", &["no usable certificate"][..]),
         ("-cert stranger.crt -key stranger.key", &["CN=stranger", "does not trust", "Other"]),
-        ("-cert self.crt -key x.key", &["CN=self", "self-signed and not listed"]),
-        ("-cert old.crt -key server.key", &["CN=server", "out of date", "renew it"]),
+        ("-cert self.crt -key x.key", &["CN=self", "self-signed and not trusted"]),
+        ("-cert old.crt -key server.key", &["CN=server", "has expired", "renew it"]),
         ("-cert server3.crt -key server3.key", &["CN=server3", "clientAuth"]),
-        ("-cert k1.crt -key k1.key", &["no certificate that can be used", "P-256 or P-384"]),
+        ("-cert k1.crt -key k1.key", &["no usable certificate", "P-256 or P-384"]),
         ("-cert sha1.crt -key sha1.key -cipher DEFAULT@SECLEVEL=0", &["CN=sha1", "with SHA-1"]),
         ("-cert odd.crt -key odd.key", &["CN=odd", "the critical extension 1.2.3.5"]),
         (
@@ -55,12 +55,12 @@ fn every_refused_client_has_a_line_that_says_why_and_what_to_do() {
         ),
         (
             "-CAfile self.crt -verify_return_error",
-            &["the client does not trust who issued the broker's"],
+            &["the client does not trust the issuer of the broker's"],
         ),
         ("-tls1_2 -cipher ECDHE-ECDSA-AES128-GCM-SHA256", &["has an RSA key"]),
         ("-tls1_1 -cipher DEFAULT@SECLEVEL=0", &["neither TLS 1.2 nor 1.3"]),
-        ("-tls1_2 -cipher AES128-GCM-SHA256", &["turn on ECDHE"]),
-        ("-tls1_2 -cipher ECDHE-RSA-AES128-SHA256", &["turn on ECDHE"]),
+        ("-tls1_2 -cipher AES128-GCM-SHA256", &["enable ECDHE"]),
+        ("-tls1_2 -cipher ECDHE-RSA-AES128-SHA256", &["enable ECDHE"]),
     ] {
         let connect =
             format!("openssl s_client -connect {} {options} < /dev/null || true", broker.address);
@@ -85,7 +85,7 @@ fn who_connects_and_leaves_has_no_line_and_who_speaks_without_tls_has_one() {
     let mut client = TcpStream::connect(broker.address).unwrap();
     client.write_all(&[0x10, 12, 0, 4, b'M', b'Q', b'T', b'T', 4, 2, 0, 60, 0, 0]).unwrap();
     until_closed(&client);
-    broker.log("what came is no TLS");
+    broker.log("the client did not use TLS");
     assert_eq!(broker.lines_with("handshake").len(), 1);
 }
 
@@ -99,12 +99,12 @@ fn of_many_refused_clients_a_few_have_a_line_and_the_others_are_counted() {
         until_closed(&client);
     }
     let told = || {
-        let counts = broker.lines_with("more handshakes of clients failed");
+        let counts = broker.lines_with("more client handshakes failed");
         let counts = counts.iter().map(|line| {
             let (_, count) = line.split_once("count=").unwrap();
             count.split(' ').next().unwrap().parse::<usize>().unwrap()
         });
-        (broker.lines_with("what came is no TLS").len(), counts.sum::<usize>())
+        (broker.lines_with("the client did not use TLS").len(), counts.sum::<usize>())
     };
     crate::support::eventually("all are told or counted", || {
         let (lines, counted) = told();

@@ -1,4 +1,4 @@
-//! A backup of one cluster founds another one; what can't be restored is refused and harms nothing.
+//! Restoring a backup into a new cluster, and safe rejection of invalid backups.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -187,8 +187,8 @@ fn what_can_not_be_restored_is_refused_and_the_broker_stays_empty() {
         (cut, "its end is missing"),
         (&flipped[..], "damaged"),
         (&newer[..], "format 9"),
-        (b"{}", "no backup"),
-        (b"", "no backup"),
+        (b"{}", "not a backup"),
+        (b"", "not a backup"),
     ] {
         let body = refused(&empty, path::RESTORE, wrong);
         assert_eq!(body.reason, Reason::InvalidBackup);
@@ -226,7 +226,7 @@ fn a_broker_that_belongs_to_no_cluster_has_no_backup() {
     let empty = Broker::start();
     let body = refused_get(&empty);
     assert_eq!(body.reason, Reason::Unavailable);
-    assert!(body.message.contains("ask another one"), "{}", body.message);
+    assert!(body.message.contains("try another broker"), "{}", body.message);
 }
 
 fn refused_get(broker: &Broker) -> ErrorBody {

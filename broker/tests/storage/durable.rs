@@ -1,4 +1,4 @@
-//! What durable sessions have, on the disk of a broker that stands alone.
+//! Persistence of durable sessions on a stand-alone broker.
 
 use crate::support::alone::Alone;
 use crate::support::client::{Client, PUBLISH};

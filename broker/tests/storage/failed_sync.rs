@@ -1,5 +1,4 @@
-//! A disk that says that it could not keep what was written: fsync fails in the whole process, by a
-//! library that is loaded before the system's.
+//! Process-wide fsync failures, injected by a preloaded library.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,5 +1,4 @@
-//! A broker whose disk is full: a small file system in memory. Where none can be mounted, the test
-//! says so and ends.
+//! A broker on a full tmpfs. Skipped with a notice if none can be mounted.
 
 use std::process::Command;
 

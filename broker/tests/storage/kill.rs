@@ -1,4 +1,4 @@
-//! One broker that stands alone, killed again and again under load: what it acknowledged stays.
+//! Tests that acknowledged data survives repeated kills of a stand-alone broker under load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -71,7 +71,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
     std::fs::write(&segment, &bytes).unwrap();
     broker.start();
     flows(50);
-    broker.log("damaged and set aside");
+    broker.log("damaged and was set aside");
     let kept = data.join("damaged-1/log").join(segment.file_name().unwrap());
     assert_eq!(std::fs::read(kept).unwrap(), bytes);
     stop.store(true, Ordering::Relaxed);
@@ -166,7 +166,8 @@ fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_
 
 #[test]
 fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
-    for (file, said) in [("identity.json", "made anew from the log"), ("starts", "count of starts")]
+    for (file, said) in
+        [("identity.json", "rebuilt from the Raft log"), ("starts", "start counter")]
     {
         for damage in [&b"\xFF\0{"[..], b""] {
             let mut broker = Alone::new("durability = \"local\"");
@@ -188,7 +189,7 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
             broker.log(said);
             assert_eq!(std::fs::read(data.join("damaged-1").join(file)).unwrap(), damage);
             assert_eq!(number(broker.metrics, "damaged_set_aside"), 1);
-            // It is mended: another start finds nothing to say, and what was said last is kept.
+            // After the repair, a restart reports no damage and keeps the latest message.
             let (mut publisher, _) = enter(&broker, &connect("publisher", None, b"", true));
             drop(watcher);
             assert_eq!(publisher.publish_acknowledged("t", b"later"), 0);
@@ -218,6 +219,6 @@ fn a_damaged_identity_without_a_log_that_says_whose_it_is_begins_anew() {
     broker.start();
     let (_client, is_present) = enter(&broker, &connect_with_will("a", 3600, None));
     assert!(!is_present);
-    broker.log("the identity and the log are damaged and set aside");
+    broker.log("the identity and the Raft log are damaged and were set aside");
     assert_eq!(number(broker.metrics, "damaged_set_aside"), 2);
 }

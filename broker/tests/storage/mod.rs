@@ -1,4 +1,4 @@
-//! What a broker keeps on its disk, through crashes and faults of the disk.
+//! Storage tests: persistence across crashes and disk faults.
 
 mod backup;
 mod durable;

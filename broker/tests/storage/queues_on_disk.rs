@@ -1,4 +1,4 @@
-//! More messages for sessions that are away than memory is to hold: they lie on the disk.
+//! Offline session queues that exceed the memory limit and spill to disk.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -106,7 +106,7 @@ fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_
     let mut client = Client::plain(broker.address);
     client.send(&connect("s-0", None, b"", false));
     client.until_closed();
-    broker.wait_for_end("can't be read back");
+    broker.wait_for_end("cannot read a queued message of");
     broker.start();
     let mut client = broker.resume("s-0");
     fetch(&mut client, 0, 0..1);

@@ -1,4 +1,4 @@
-//! What a crash leaves half written at the end of the log, and what has gone bad in the middle of it.
+//! Torn writes at the end of the Raft log, and corruption in the middle.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -47,8 +47,9 @@ fn kill(broker: &mut Broker) {
 
 /// The line that says what was cut.
 fn cut(broker: &Broker) -> Value {
-    let line =
-        broker.process.log("cut an incomplete batch off the log; it had not been acknowledged");
+    let line = broker
+        .process
+        .log("truncated an incomplete batch from the log; it had not been acknowledged");
     assert_eq!(line["level"], "WARN");
     line
 }

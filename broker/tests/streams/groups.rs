@@ -1,4 +1,4 @@
-//! Groups: a stream as a work queue.
+//! Consumer groups: a stream as a work queue.
 
 use mqtt_client::{Options, ReasonCode};
 

@@ -1,4 +1,4 @@
-//! Single readers: their starts, their positions, and what they are told.
+//! Stream replay by individual readers: start points, positions and notifications.
 
 use jiff::Timestamp;
 use mqtt_client::ProtocolVersion::V5;

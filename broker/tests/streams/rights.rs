@@ -1,4 +1,4 @@
-//! The past needs its own right, and today's rights decide on each message.
+//! Tests that replay needs its own permission, and that current ACLs apply to each message.
 
 use mqtt_client::{Options, Session};
 

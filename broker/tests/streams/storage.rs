@@ -139,7 +139,7 @@ fn readers_wait_for_an_absent_peer_and_pass_over_what_no_broker_has() {
     // The stopped process keeps its damaged file. A new one would write it again from the log.
     brokers[2].process.signal("STOP");
     let mut reader = replay(&brokers[0]);
-    brokers[1].process.log("parts of a stream can't be read here: check the disk");
+    brokers[1].process.log("cannot read stream chunks on this broker: check the disk");
     brokers[2].process.signal("CONT");
     let gap = (0..).map(|next| (next, reader.read())).find(|(next, it)| it.number != *next);
     let (first_lost, behind) = gap.unwrap();

@@ -1,4 +1,4 @@
-//! A broker that stands alone, killed and started again.
+//! A stand-alone broker that tests can kill and restart.
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;

@@ -1,4 +1,4 @@
-//! Brokers as processes, and what their operator does with them.
+//! Broker processes, with helpers that act as their operator.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -193,7 +193,7 @@ impl Broker {
         self.process.spawn().unwrap();
     }
 
-    /// Makes `other` a voter, whoever leads.
+    /// Promotes `other` to voter through the current leader.
     pub(crate) fn admit_again(brokers: &[Self], other: usize) {
         Self::admit(brokers, other, true);
     }

@@ -1,4 +1,4 @@
-//! A clock of certificates that stands still until the test moves it.
+//! A mock clock for certificate validation.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Clients with sessions that outlive connections and brokers: numbered messages from one to
-//! another, over connections that break at any moment.
+//! Clients with durable sessions that exchange numbered messages over connections that may fail at
+//! any time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,4 @@
-//! Numbered messages between durable sessions, for tests of what becomes of them.
+//! Generates numbered messages between durable sessions, to check delivery.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! What a broker that stands alone tells over plain HTTP.
+//! Reads a stand-alone broker's plain HTTP endpoints.
 
 use std::net::SocketAddr;
 

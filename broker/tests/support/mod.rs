@@ -1,5 +1,4 @@
-//! What the tests of the broker's process share: a node in this process, a broker process, and
-//! clients.
+//! Shared test fixtures: an in-process node, a broker process and clients.
 
 pub(crate) mod alone;
 pub(crate) mod broker;

@@ -1,4 +1,4 @@
-//! The broker started as Mosquitto is, in a folder with its files.
+//! Runs the broker with Mosquitto's command line, in a directory with its files.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use test_kit::{Launcher, free_address};
 use super::client::{Client, PUBACK, publish_qos1};
 use super::process::binary;
 
-/// A folder with files, and a broker that runs in it.
+/// A directory of files and the broker that runs in it.
 pub(crate) struct Mosquitto {
     launcher: Launcher,
     /// Where it tells its numbers.

@@ -1,4 +1,4 @@
-//! A web server on loopback for lists and OCSP responses.
+//! A loopback web server for CRLs and OCSP responses.
 
 use std::io::{BufReader, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};

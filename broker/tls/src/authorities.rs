@@ -1,4 +1,4 @@
-//! Certificates of authorities, from files and from folders of them. IO: files only.
+//! Loads CA certificates from files and directories. IO: files only.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -13,24 +13,24 @@ use super::expiry::Expiry;
 use super::files::read;
 use super::intake::Intake;
 
-/// Certificates, each once.
+/// A deduplicated set of CA certificates.
 #[derive(Default)]
 pub(super) struct Authorities {
-    /// What the files hold, to be compared with a later reading.
+    /// The file contents, for change detection.
     pub(super) text: Zeroizing<Vec<u8>>,
     pub(super) certificates: Vec<CertificateDer<'static>>,
-    /// Those of each file or folder that was added.
+    /// The certificates of each added file or directory.
     by_path: Vec<(PathBuf, Vec<CertificateDer<'static>>)>,
     known: HashSet<CertificateDer<'static>>,
     intake: Intake,
 }
 
 impl Authorities {
-    /// Adds those of a file, or of all files of a folder, whatever their names.
+    /// Adds the certificates in a file, or in every file of a directory.
     ///
     /// # Errors
-    /// The file is no PEM file with certificates, or the folder has none. A file of a folder that can't be
-    /// used is left out, with a warning.
+    /// The file or directory contains no PEM certificate. Unusable files in a directory are skipped
+    /// with a warning.
     pub(super) fn add(&mut self, path: &Path) -> Result<(), TlsError> {
         self.by_path.push((path.to_owned(), Vec::new()));
         if !path.is_dir() {
@@ -45,7 +45,7 @@ impl Authorities {
             let Ok(text) = read(&file).inspect_err(|error| left_out(&file, error)) else {
                 continue;
             };
-            // Folders of OpenSSL hold revocation lists too, and others a README.
+            // CA directories may also contain CRLs or a README.
             if !text.windows(LABEL_END.len()).any(|part| part == LABEL_END) {
                 continue;
             }
@@ -63,13 +63,13 @@ impl Authorities {
             false => Err(TlsError::Pem {
                 path: path.to_owned(),
                 what: "trust anchor",
-                reason: "none of the folder's files is a PEM file with a certificate".to_owned(),
+                reason: "the directory contains no PEM file with a certificate".to_owned(),
             }),
             true => Ok(()),
         }
     }
 
-    /// The faults of all that was added.
+    /// Returns the defects of all added files.
     pub(super) fn intake(&self) -> Intake {
         let mut intake = self.intake.clone();
         if let Some((path, _)) = self.by_path.first() {
@@ -78,14 +78,14 @@ impl Authorities {
         intake
     }
 
-    /// They are in use from now on, so their dates count.
+    /// Registers the certificates for expiry monitoring.
     pub(super) fn note_in(&self, expiry: &Expiry) {
         for (path, certificates) in &self.by_path {
             expiry.note(path, certificates);
         }
     }
 
-    /// A folder of OpenSSL names most certificates twice.
+    /// Deduplicates: an OpenSSL CA directory lists most certificates twice.
     fn take(&mut self, found: impl IntoIterator<Item = CertificateDer<'static>>) {
         for certificate in found {
             if let Some((_, of_path)) = self.by_path.last_mut() {
@@ -100,7 +100,7 @@ impl Authorities {
 
 const LABEL_END: &[u8] = b"CERTIFICATE-----";
 
-/// In the order of their names.
+/// Lists the files, sorted by name.
 fn files_of(folder: &Path) -> Result<Vec<PathBuf>, TlsError> {
     let failed = |source| TlsError::Read { path: folder.to_owned(), source };
     let entries = std::fs::read_dir(folder).map_err(failed)?;
@@ -121,5 +121,5 @@ fn is_readable(file: &Path, certificate: &CertificateDer<'static>) -> bool {
 
 fn left_out(file: &Path, error: &dyn std::error::Error) {
     let error = broker_process::telemetry::Chain(error).to_string();
-    tracing::warn!(file = %file.display(), error, "a file of a folder of authorities is left out");
+    tracing::warn!(file = %file.display(), error, "skipped a file in a CA directory");
 }

@@ -1,4 +1,4 @@
-//! The one clock of certificates, tickets, revocation checks and enrolment.
+//! The injectable clock for certificates, tickets, revocation checks and enrolment.
 
 use std::time::{Duration, Instant};
 
@@ -6,15 +6,15 @@ use futures::future::BoxFuture;
 use rustls::pki_types::UnixTime;
 use rustls::time_provider::TimeProvider;
 
-/// The date, by which rustls judges too, and a steady time for waits and limits.
+/// Wall-clock time, also used by rustls, and monotonic time for delays and limits.
 pub trait TlsClock: TimeProvider {
-    /// The time since any fixed moment. It never goes back.
+    /// Monotonic time since an arbitrary origin.
     fn steady(&self) -> Duration;
 
-    /// Ready when [`Self::steady`] has reached `moment`.
+    /// Completes when [`Self::steady`] reaches `moment`.
     fn until(&self, moment: Duration) -> BoxFuture<'_, ()>;
 
-    /// Ready when the steady time is `wait` later than at this call.
+    /// Completes `wait` after this call, in monotonic time.
     fn after(&self, wait: Duration) -> BoxFuture<'_, ()> {
         self.until(self.steady() + wait)
     }

@@ -1,4 +1,4 @@
-//! rustls configurations from certificates, keys and anchors. Pure.
+//! Builds rustls server configurations. Pure.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use rustls::{ServerConfig, SupportedProtocolVersion};
 use super::shown::Shown;
 use super::tickets::{Audience, Ticketer};
 
-/// Session tickets sent after a full handshake: a device reconnects once at a time.
+/// Session tickets per full handshake. A device needs only one to reconnect.
 const TICKETS_PER_HANDSHAKE: usize = 1;
 
-/// What a server shows, and whom it asks.
+/// The inputs of a server configuration.
 pub(super) struct ServerParts<'a> {
     pub(super) shown: &'a Shown,
-    /// `None`: it asks for no certificate.
+    /// `None` if no client certificate is requested.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) audience: Audience,
     pub(super) alpn: &'a [&'a [u8]],

@@ -1,4 +1,4 @@
-//! What enrolment needs of TLS: its endpoint's configuration, and readers of its files. IO: files only.
+//! TLS support for enrolment: endpoint configuration and file loading. IO: files only.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::files::{FilesMark, read};
 use super::intake::Intake;
 use super::store::TlsStore;
 
-/// The configuration of the endpoint, with the certificate that the listeners show now.
+/// Builds the endpoint's configuration with the listeners' current certificate.
 pub fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc<ServerConfig>> {
     let listeners = store.listeners();
     let resolver = Arc::clone(&listeners.for_listener(ClientCertificates::None)?.cert_resolver);
@@ -40,8 +40,8 @@ pub fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc<Server
 pub struct Anchors(Trusted, Intake);
 
 impl Anchors {
-    /// The CAs of a file, with their revocation lists. A list with the wrong signature is an error,
-    /// because it would lock all devices of its CA out.
+    /// Reads a CA file and its CRLs. A CRL with a bad signature is an error, because it would lock
+    /// out all devices of its CA.
     pub fn read(
         ca_file: &Path,
         crl_file: Option<&Path>,
@@ -65,13 +65,13 @@ impl Anchors {
         if let Some(reason) = checks.find_map(|check| check.failure) {
             return Err(TlsError::Pem { path: path.to_owned(), what: "revocation list", reason });
         }
-        // The store raises the alarm when one goes stale, or is missing from the file.
+        // The store alerts when a CRL expires or disappears from the file.
         store.factory.trust(&authorities.certificates, &lists);
         authorities.note_in(&store.surroundings.expiry);
         Ok(Self(trusted.checked_by(&store.factory), intake))
     }
 
-    /// One CA.
+    /// Trusts a single CA.
     pub fn of(certificate: &CertificateDer<'static>) -> Result<Self, Fault> {
         Trusted::strict(std::slice::from_ref(certificate))
             .map(|trusted| Self(trusted, Intake::default()))
@@ -83,7 +83,7 @@ impl Anchors {
     }
 }
 
-/// A chain and the key of its first certificate.
+/// Reads a certificate chain and its private key.
 pub fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(certificate, &read(certificate)?)?;
     certified_key(chain, private_key(key, &read(key)?)?).map_err(|fault| TlsError::Pair {
@@ -93,18 +93,18 @@ pub fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsErro
     })
 }
 
-/// These certificates of a file are in use from now on, so the store warns of their end.
+/// Registers a file's certificates for expiry monitoring.
 pub fn note_dates(store: &TlsStore, path: &Path, certificates: &[CertificateDer<'_>]) {
     store.surroundings.expiry.note(path, certificates);
 }
 
-/// Why a certificate is not valid at this Unix second, in words that follow its name.
+/// Why a certificate is invalid at this Unix second, as a phrase to append to its name.
 pub fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
     let facts = Facts::of(certificate)?;
     if facts.not_after < now {
-        return Some(format!("is out of date since {}", date(facts.not_after)));
+        return Some(format!("expired at {}", date(facts.not_after)));
     }
-    (facts.not_before > now).then(|| format!("is valid from {} on", date(facts.not_before)))
+    (facts.not_before > now).then(|| format!("is not valid until {}", date(facts.not_before)))
 }
 
 /// Whether a certificate may sign others.
@@ -112,12 +112,12 @@ pub fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     Facts::of(certificate).is_some_and(|facts| facts.is_authority())
 }
 
-/// The state of some files.
+/// A file metadata snapshot, for change detection.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Mark(FilesMark);
 
 impl Mark {
-    /// Looks at the files now.
+    /// Takes a snapshot of the files.
     pub fn of(paths: &[PathBuf]) -> Self {
         Self(FilesMark::of(paths))
     }

@@ -1,4 +1,4 @@
-//! Why a set of TLS files can't be used.
+//! Errors from loading TLS files.
 
 use std::path::PathBuf;
 
@@ -10,69 +10,69 @@ use broker_certificates::pem::Unusable;
 #[non_exhaustive]
 pub enum TlsError {
     /// A file can't be read.
-    #[error("read {}", path.display())]
+    #[error("cannot read {}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// A file is longer than any chain of certificates.
+    /// A file exceeds the size limit.
     #[error("{} is longer than {max} bytes: is it a PEM file?", path.display())]
     TooLong {
         /// The file.
         path: PathBuf,
-        /// The longest one read.
+        /// The limit in bytes.
         max: u64,
     },
-    /// A file does not hold what it should.
-    #[error("{} holds no usable {what}: {reason}", path.display())]
+    /// A file lacks the expected PEM content.
+    #[error("{} contains no usable {what}: {reason}", path.display())]
     Pem {
         /// The file.
         path: PathBuf,
         /// `certificate`, `private key` or `trust anchor`.
         what: &'static str,
-        /// What the parser said.
+        /// The parse error.
         reason: String,
     },
-    /// Certificate and key don't belong together, or the provider can't use them.
+    /// The certificate and key do not match, or the crypto provider does not support them.
     #[error("{} and {} can't be used together: {reason}", certificate.display(), key.display())]
     Pair {
         /// The chain.
         certificate: PathBuf,
         /// The key.
         key: PathBuf,
-        /// What rustls said.
+        /// The rustls error.
         reason: String,
     },
-    /// A certificate can be read, but those who are shown it would refuse it.
+    /// A certificate parses, but clients or peers would reject it.
     #[error("the certificate in {} {reason}", path.display())]
     Unfit {
         /// The file.
         path: PathBuf,
-        /// Why, and what to do.
+        /// The cause and remedy.
         reason: String,
     },
-    /// A file can be read, but has a fault that the one in use does not have.
+    /// A file has a defect that the active version does not have.
     #[error("{} {reason}", path.display())]
     Worse {
         /// The file.
         path: PathBuf,
-        /// The fault, and what to do.
+        /// The defect and remedy.
         reason: String,
     },
-    /// The trust anchors make no verifier.
+    /// No verifier can be built from the trust anchors.
     #[error("{} can't be used to verify certificates: a certificate in it {reason}", path.display())]
     Anchor {
         /// The file.
         path: PathBuf,
-        /// What is wrong with one of them.
+        /// The defect of the offending anchor.
         reason: Fault,
     },
     /// The random source or the ticket cipher failed.
-    #[error("make the key of session tickets: {reason}")]
+    #[error("cannot create the session ticket key: {reason}")]
     Tickets {
-        /// What rustls said.
+        /// The rustls error.
         reason: String,
     },
 }

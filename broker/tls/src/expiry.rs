@@ -1,8 +1,8 @@
-//! When the certificates in the broker's files expire: a metric, and a warning at 30, 14 and 7 days.
-//! IO: the log. The time is a parameter.
+//! Certificate expiry monitoring: a metric, and warnings at 30, 14 and 7 days. IO: logging. Time is
+//! a parameter.
 //!
-//! Whoever puts a file in use notes its certificates here. So a refused file keeps its old dates, and
-//! holds up no other file's. The thresholds are the operator's, for brokers that have no operator.
+//! Certificates are registered when their file is applied, so a rejected file keeps its old dates
+//! and does not affect other files. The thresholds match the operator's, for brokers without one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use broker_process::sync::lock;
 /// Days left, the most urgent first.
 const THRESHOLDS: [i64; 4] = [0, 7, 14, 30];
 
-/// The dates of the certificates in use, by the configured file or folder.
+/// Expiry dates of the active certificates, by configured file or directory.
 #[derive(Debug, Default)]
 pub(super) struct Expiry(Mutex<BTreeMap<PathBuf, Vec<Dated>>>);
 
@@ -26,12 +26,12 @@ pub(super) struct Expiry(Mutex<BTreeMap<PathBuf, Vec<Dated>>>);
 struct Dated {
     subject: String,
     facts: Facts,
-    /// The last threshold that the log has told.
+    /// The last threshold that was logged.
     told: Option<i64>,
 }
 
 impl Dated {
-    /// The last threshold that it has passed.
+    /// The most recently crossed threshold.
     fn threshold(&self, now: i64) -> Option<i64> {
         let Facts { not_before, not_after, .. } = self.facts;
         THRESHOLDS.into_iter().find(|days| now >= threshold(not_before, not_after, *days))
@@ -40,7 +40,7 @@ impl Dated {
     fn tell(&self, path: &Path, days: i64) {
         let (file, subject) = (path.display(), &self.subject);
         let not_after = date(self.facts.not_after);
-        let advice = "put a renewed one into the file; it is read without a restart";
+        let advice = "replace it with a renewed certificate; no restart is needed";
         match days {
             0 => tracing::warn!(%file, subject, not_after, advice, "a certificate has expired"),
             _ => {
@@ -51,7 +51,7 @@ impl Dated {
 }
 
 impl Expiry {
-    /// These certificates of a file or folder are in use from now on.
+    /// Registers the active certificates of a file or directory.
     pub(super) fn note(&self, path: &Path, certificates: &[CertificateDer<'_>]) {
         let mut found = that_count(certificates);
         let mut files = lock(&self.0);
@@ -74,7 +74,7 @@ impl Expiry {
         }
     }
 
-    /// The certificates, each behind its file, in an order that lasts.
+    /// Returns (file, certificate) pairs in a stable order.
     pub(super) fn certificates(&self) -> Vec<(String, Facts)> {
         let mut found = Vec::new();
         for (path, all) in lock(&self.0).iter() {
@@ -84,7 +84,7 @@ impl Expiry {
         found
     }
 
-    /// For each file, the earliest end in it as Unix time.
+    /// The earliest expiry per file, as Unix time.
     pub(super) fn ends(&self) -> Vec<(String, u64)> {
         let files = lock(&self.0);
         let ends = files.iter().filter_map(|(path, all)| {
@@ -95,8 +95,8 @@ impl Expiry {
     }
 }
 
-/// A certificate that was signed again with its key replaces the older one. Of a general trust store
-/// only the last counts, because some members are always near their end.
+/// Selects the certificates to monitor. A reissue with the same key supersedes the older one. In a
+/// general trust store only the last to expire counts, since some are always near expiry.
 fn that_count(certificates: &[CertificateDer<'_>]) -> Vec<Dated> {
     let dated = certificates.iter().filter_map(|der| {
         let subject = subject_name(der).unwrap_or_default().to_string();

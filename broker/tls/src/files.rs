@@ -1,4 +1,4 @@
-//! Reads PEM files, and notices when they were replaced.
+//! TLS file paths, PEM file reading and change detection.
 
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
@@ -12,26 +12,26 @@ use super::error::TlsError;
 use super::outside::OutsideFiles;
 use super::read::Serves;
 
-/// The files of one broker; no placeholder is left in the paths.
+/// One broker's TLS file paths, with placeholders expanded.
 #[derive(Debug, Clone)]
 pub struct TlsFiles {
     /// `None`: no listener has TLS.
     pub(super) server: Option<TlsPaths>,
-    /// Those of listeners with files of their own, by their numbers.
+    /// Per-listener files, by listener index.
     pub(super) own: Vec<(u8, TlsPaths)>,
-    /// Those of sources of identity.
+    /// Identity provider CA files.
     pub(super) outside: Vec<OutsideFiles>,
-    /// The revocation lists of factory certificates. Enrolment reads them itself.
+    /// The CRL file for factory certificates, which enrolment reads itself.
     pub(super) factory_crl: Option<PathBuf>,
-    /// The names of all listeners, by their numbers.
+    /// Listener names, by index.
     pub(super) listener_names: Vec<String>,
-    /// `None`: the broker stands alone, without peers and admin API.
+    /// `None` for a stand-alone broker, which has no peer or admin TLS files.
     pub(super) cluster: Option<ClusterTlsPaths>,
 }
 
 impl TlsFiles {
-    /// The files that the configuration names for `broker_name`: those of the listeners, and those
-    /// of a member of a cluster. `None` when a path needs an ordinal and the name has none.
+    /// Resolves the listener and cluster file paths for `broker_name`. Returns `None` if a path
+    /// needs an ordinal and the name has none.
     #[must_use]
     pub fn new(
         server: Option<&TlsPaths>,
@@ -55,13 +55,13 @@ impl TlsFiles {
         })
     }
 
-    /// The same, and files that listeners have for themselves, by their numbers.
+    /// Adds per-listener files, by listener index.
     #[must_use]
     pub fn with_own(self, own: impl IntoIterator<Item = (u8, TlsPaths)>) -> Self {
         Self { own: own.into_iter().collect(), ..self }
     }
 
-    /// The same, and the certificate authorities of the sources of identity, and the listeners' names.
+    /// Adds the identity provider CAs and the listener names.
     #[must_use]
     pub fn with_sources(self, config: &Config) -> Self {
         let listener_names = config.listeners.iter().map(|one| one.name.to_string()).collect();
@@ -69,7 +69,7 @@ impl TlsFiles {
         Self { outside: OutsideFiles::of(config), factory_crl, listener_names, ..self }
     }
 
-    /// Whose listeners have them.
+    /// Whether the files belong to a stand-alone broker or a cluster member.
     pub(super) fn serves(&self) -> Serves<'_> {
         match &self.cluster {
             None => Serves::Alone,
@@ -110,15 +110,15 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
     Ok(text)
 }
 
-/// A start goes on with the rest of such a file.
+/// Warns about a partly unreadable file. Startup continues with the readable part.
 pub(super) fn warn_of_damage(path: &Path, text: &[u8]) {
     if let Some(damage) = damage(text) {
-        tracing::warn!(file = %path.display(), "a part of a PEM file can't be read: the file {damage}");
+        tracing::warn!(file = %path.display(), "cannot read part of a PEM file: the file {damage}");
     }
 }
 
-/// What tells one state of a file from another, links followed. Kubernetes replaces a mounted
-/// Secret by swapping the `..data` link, which changes the inode behind every path at once.
+/// Metadata that identifies a file version, following symlinks. Kubernetes updates a mounted Secret
+/// by swapping the `..data` link, which changes the inode of every path at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FileMark {
     device: u64,
@@ -127,12 +127,12 @@ struct FileMark {
     changed: (i64, i64),
 }
 
-/// The state of several files; a missing file is a state too.
+/// A metadata snapshot of several files; `None` marks a missing file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct FilesMark(Vec<Option<FileMark>>);
 
 impl FilesMark {
-    /// Looks at the files now.
+    /// Takes a snapshot of the files.
     pub(super) fn of<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> Self {
         Self(
             paths

@@ -1,4 +1,4 @@
-//! Files as people save them, and what is said of those that can't be used.
+//! Tests of real-world TLS file formats and the errors for unusable files.
 
 use std::path::PathBuf;
 
@@ -103,16 +103,16 @@ fn a_file_that_cant_be_used_is_named_with_what_to_do() {
         (
             "server.crt",
             "other.key",
-            &["server.crt", "other.key", "the key is that of another certificate"],
+            &["server.crt", "other.key", "the key does not match the certificate"],
         ),
-        ("order.crt", "server.key", &["certificate 2 in the file: put that one first"]),
+        ("order.crt", "server.key", &["certificate 2 in the file: put that certificate first"]),
         ("server.key", "server.crt", &["server.key", "swapped"]),
         ("server.crt", "ca.crt", &["ca.crt", "swapped"]),
         ("der.crt", "server.key", &["DER", "openssl x509 -inform der -in ", "der.pem.crt"]),
         ("server.crt", "der.key", &["DER", "openssl pkey -inform der -in "]),
         ("server.p12", "server.key", &["openssl pkcs12"]),
         ("server.p7b", "server.key", &["openssl pkcs7 -print_certs -in "]),
-        ("server.csr", "server.key", &["have an authority sign it"]),
+        ("server.csr", "server.key", &["have a CA sign it"]),
         ("empty.crt", "server.key", &["empty.crt", "it is empty"]),
         ("text.crt", "server.key", &["-----BEGIN"]),
         ("short.crt", "short.key", &["RSA of 1024 bits", "2048"]),
@@ -164,7 +164,7 @@ fn a_chain_is_completed_from_files_and_folders_without_the_root() {
     }
     assert_eq!(shown("server.crt", &["root.crt"]), whole[..1]);
     assert_eq!(shown("server.crt", &["missing.crt", "two.crt"]), whole[..2]);
-    // The same folder as whom clients' certificates may be of.
+    // Use the same directory for client CAs.
     let paths = TlsPaths {
         client_ca: Some(files.path("root.crt")),
         client_ca_folder: Some(files.path("folder")),
@@ -177,5 +177,5 @@ fn a_chain_is_completed_from_files_and_folders_without_the_root() {
     assert!(store.pending().is_some(), "a folder's files are watched");
     files.openssl.run("rm -r folder/*");
     let error = load(paths).unwrap_err().to_string();
-    assert!(error.contains("none of the folder's files"), "{error}");
+    assert!(error.contains("the directory contains no PEM file"), "{error}");
 }

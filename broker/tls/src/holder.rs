@@ -1,4 +1,4 @@
-//! Whom a verified certificate names, and since when. Pure.
+//! Extracts the username and validity start from a verified client certificate. Pure.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use broker_config::{CertificateField, CertificateIdentity, CertificateUsername};
 use rustls::pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
-/// The longest user name from a Subject Alternative Name, in bytes: that of a SPIFFE ID.
+/// Maximum bytes of a username from a Subject Alternative Name: the SPIFFE ID limit.
 const NAME_BYTES_MAX: usize = 2_048;
 
-/// The user name in a certificate. `identity` overrides `part`, and never falls back to it.
+/// Extracts the username. `identity` overrides `part`, and never falls back to it.
 pub fn username(
     part: CertificateUsername,
     identity: Option<&CertificateIdentity>,
@@ -35,7 +35,7 @@ fn select(identity: &CertificateIdentity, certificate: &CertificateDer<'_>) -> O
 }
 
 fn candidates(field: CertificateField, certificate: &CertificateDer<'_>) -> Vec<String> {
-    // An unusable Common Name keeps its place, so that the next one is not taken for it.
+    // An unusable Common Name keeps its position, so that the next one is not used instead.
     let common =
         || common_names(certificate).into_iter().map(|it| it.unwrap_or_default().to_string());
     match field {
@@ -62,7 +62,7 @@ fn candidates(field: CertificateField, certificate: &CertificateDer<'_>) -> Vec<
     }
 }
 
-/// Domain names are case-insensitive, and user names are not. Spec: RFC 5280 sections 7.2 and 7.5.
+/// Domain names are case-insensitive, and usernames are not. Spec: RFC 5280 sections 7.2 and 7.5.
 fn normalized(field: CertificateField, name: &str) -> String {
     match (field, name.rsplit_once('@')) {
         (CertificateField::Dns, _) => name.to_ascii_lowercase(),
@@ -73,7 +73,7 @@ fn normalized(field: CertificateField, name: &str) -> String {
     }
 }
 
-/// From when on a certificate is valid, in Unix seconds; 0 of one that can't be read.
+/// Returns `notBefore` in Unix seconds, or 0 if the certificate cannot be parsed.
 #[must_use]
 pub fn valid_from(certificate: &CertificateDer<'_>) -> u64 {
     Facts::of(certificate).and_then(|facts| facts.not_before.try_into().ok()).unwrap_or(0)

@@ -1,7 +1,7 @@
-//! Whether a new reading of authorities and their lists replaces the one in use. Pure.
+//! Decides whether reloaded CA and CRL files may replace the active ones. Pure.
 //!
-//! A start has nothing to keep, and takes what can be read. A reload brings no fault that the files in
-//! use don't have. So a fault that was there at the start keeps no new list out.
+//! Startup accepts any readable content. A reload must not introduce new defects, but a defect
+//! present since startup does not block CRL updates.
 
 use std::path::{Path, PathBuf};
 
@@ -11,32 +11,32 @@ use rustls::pki_types::CertificateDer;
 
 use super::error::TlsError;
 
-/// The faults of one reading.
+/// The defects found in one load of CA and CRL files.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Intake {
-    /// Files of which a part can't be read, and what to do.
+    /// Partly unreadable files, each with a remedy.
     damaged: Vec<(PathBuf, String)>,
-    /// Files whose certificates vouch for nobody else.
+    /// Files that contain no CA certificate.
     without_authority: Vec<PathBuf>,
 }
 
 impl Intake {
-    /// Looks at what a file holds.
+    /// Checks a file's content for damage.
     pub(super) fn note_text(&mut self, path: &Path, text: &[u8]) {
         self.damaged.extend(damage(text).map(|damage| (path.to_owned(), damage)));
     }
 
-    /// Looks at all certificates that are trusted for one purpose. `path` stands for their files.
+    /// Checks the certificates trusted for one purpose. `path` represents their files.
     pub(super) fn note_trusted(&mut self, path: &Path, certificates: &[CertificateDer<'_>]) {
         if !certificates.iter().any(|der| Facts::of(der).is_none_or(|one| one.is_authority())) {
             self.without_authority.push(path.to_owned());
         }
     }
 
-    /// Compares it with the reading in use, if there is one.
+    /// Compares the defects with those of the active files, if any.
     ///
     /// # Errors
-    /// That one is to stay.
+    /// There is a new defect, so the active files must be kept.
     pub(super) fn check(&self, in_use: Option<&Self>) -> Result<(), TlsError> {
         let Some(in_use) = in_use else { return Ok(()) };
         let was_whole = |path: &Path| in_use.damaged.iter().all(|(old, _)| old != path);
@@ -47,8 +47,8 @@ impl Intake {
             None => Ok(()),
             Some(path) => Err(TlsError::Worse {
                 path: path.clone(),
-                reason: "holds no CA any more: put a certificate with CA:TRUE and keyCertSign there, or \
-                         restart the broker if it is to trust no CA"
+                reason: "no longer contains a CA: add a certificate with CA:TRUE and keyCertSign, \
+                    or restart the broker if it should trust no CA"
                     .to_owned(),
             }),
         }

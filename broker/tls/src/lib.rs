@@ -1,8 +1,8 @@
-//! Certificates, keys and trust anchors in use: read from files, reloaded when the files change.
+//! The broker's TLS certificates, keys and trust anchors, with hot reloading.
 //!
-//! Layer: below listeners, workers, peer links and the admin API, which take the configuration
-//! current at each new connection from here. A set of files that does not fit together is
-//! reported, and what was in use stays in use. IO: files only.
+//! Layer: below listeners, workers, peer links and the admin API, which fetch the current
+//! configuration for each new connection. An inconsistent set of files is reported, and the
+//! previous set stays active. IO: files, and the network for revocation checks.
 
 mod authorities;
 mod checks;

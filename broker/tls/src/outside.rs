@@ -1,7 +1,7 @@
-//! The certificate authorities of sources of identity. IO: files only.
+//! The CAs of certificate-based identity providers. IO: files only.
 //!
-//! A handshake accepts their certificates beside those of the listener's own authority. Afterwards the
-//! issuer is found again, so that an outside certificate never names one of the broker's own users.
+//! A handshake trusts them in addition to the listener's CA. The issuer is determined again
+//! afterwards, so that an external certificate cannot impersonate a built-in user.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ use super::store::report;
 use super::surroundings::Surroundings;
 use broker_process::sync::lock;
 
-/// The files of one source, and the numbers of the listeners that ask it.
+/// One provider's files, and the indices of the listeners that use it.
 #[derive(Debug, Clone)]
 pub(super) struct OutsideFiles {
     name: String,
@@ -54,7 +54,7 @@ impl OutsideFiles {
         std::iter::once(&self.source.ca_file).chain(&self.source.crl_file)
     }
 
-    /// Whom the files trust, and the fingerprints of those CAs.
+    /// Reads the trusted CAs and their fingerprints.
     fn read(
         &self,
         checker: &Arc<Checker>,
@@ -74,7 +74,7 @@ impl OutsideFiles {
     }
 }
 
-/// The authority of one source, as it is in use.
+/// One provider's active CA.
 pub(super) struct OutsideCa {
     files: OutsideFiles,
     pub(super) trusted: ArcSwap<Trusted>,
@@ -85,7 +85,7 @@ pub(super) struct OutsideCa {
 }
 
 impl OutsideCa {
-    /// A member of a cluster starts without the files, because their Secret may come later.
+    /// A cluster member can start without the files, because their Secret may be created later.
     pub(super) fn load(
         files: OutsideFiles,
         surroundings: &Surroundings,
@@ -117,7 +117,7 @@ impl OutsideCa {
         lock(&self.state).1.clone()
     }
 
-    /// The state of the files, and whether it differs from the last reading.
+    /// Returns a snapshot of the files, and whether they changed since the last load.
     pub(super) fn look(&self) -> (FilesMark, bool) {
         let mark = FilesMark::of(self.files.paths());
         let is_new = mark != lock(&self.state).0;
@@ -132,14 +132,17 @@ impl OutsideCa {
             let read = read.map(|(trusted, fingerprints)| {
                 self.trusted.store(Arc::new(trusted));
                 *lock(&self.fingerprints) = fingerprints;
-                tracing::info!(source = self.files.name, "a source's trust anchors are in use");
+                tracing::info!(
+                    source = self.files.name,
+                    "loaded an identity provider's trust anchors"
+                );
             });
             let error = read.err().map(|error| report("source", &error, self.surroundings.now()));
             *lock(&self.state) = (mark, error);
         }
     }
 
-    /// Why [`Self::certify`] has refused a chain; `None` if this CA doesn't vouch for it.
+    /// Why [`Self::certify`] rejected a chain; `None` if this CA does not trust it.
     pub(super) fn refusal(
         &self,
         listener: u8,
@@ -150,17 +153,18 @@ impl OutsideCa {
         let (subject, provider) = (name_of(leaf), &self.files.name);
         Some(match self.files.listeners.contains(&listener) {
             true => format!(
-                "the client certificate \"{subject}\" holds no user name for the identity provider \
-                 {provider}: compare its names with the provider's identity.field and identity.pattern"
+                "the client certificate \"{subject}\" contains no username for the identity \
+                 provider {provider}: compare its names with the provider's identity.field and \
+                 identity.pattern"
             ),
             false => format!(
-                "the client certificate \"{subject}\" belongs to the identity provider {provider}, which \
-                 this listener does not ask: allow x509, and check the provider's listeners"
+                "the client certificate \"{subject}\" belongs to the identity provider {provider}, \
+                 which this listener does not use: allow x509, and check the provider's listeners"
             ),
         })
     }
 
-    /// The certificate as a login, if this authority vouches for it on this listener.
+    /// Returns the certificate's identity, if this CA accepts it on this listener.
     pub(super) fn certify(
         self: &Arc<Self>,
         listener: u8,
@@ -181,10 +185,10 @@ impl OutsideCa {
     }
 }
 
-/// A verified client certificate of a source of identity.
+/// A client certificate verified by an identity provider's CA.
 #[derive(Clone)]
 pub struct OutsideCertificate {
-    /// The user name.
+    /// The username.
     pub name: Arc<str>,
     /// The first Unix second at which it is no longer valid.
     pub expires_at: Option<u64>,
@@ -194,7 +198,7 @@ pub struct OutsideCertificate {
 }
 
 impl OutsideCertificate {
-    /// The source's name.
+    /// The provider name.
     pub fn source(&self) -> &str {
         &self.authority.files.name
     }
@@ -205,12 +209,12 @@ impl OutsideCertificate {
         leaf.is_some_and(|facts| Digest::of(&facts.key) == *key)
     }
 
-    /// Whether its source admits only own users with a pinned key.
+    /// Whether the provider accepts only built-in users with a pinned key.
     pub fn is_pinned_only(&self) -> bool {
         self.authority.files.source.pinned_only
     }
 
-    /// Verifies the certificate again if the source's files have changed.
+    /// Reverifies the certificate if the provider's files have changed.
     pub fn is_still_trusted(&mut self) -> bool {
         let trusted = self.authority.trusted.load_full();
         let now = self.authority.surroundings.now();
@@ -222,10 +226,10 @@ impl OutsideCertificate {
     }
 }
 
-/// Who vouches for a client's certificate. One authority may be both the listener's and a source's.
+/// The CAs that accept a client certificate. A listener and a provider may share a CA.
 pub struct Issuers {
-    /// Whether the listener's own authority does.
+    /// Whether the listener's CA accepts it.
     pub is_own: bool,
-    /// The first source that does.
+    /// The first provider that accepts it.
     pub outside: Option<Box<OutsideCertificate>>,
 }

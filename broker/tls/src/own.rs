@@ -1,4 +1,4 @@
-//! The TLS files that one listener has for itself.
+//! Per-listener TLS files and their reloading.
 
 use std::sync::{Arc, Mutex};
 
@@ -16,7 +16,7 @@ use super::store::report;
 use super::surroundings::Surroundings;
 use broker_process::sync::lock;
 
-/// What is in use of them.
+/// The active TLS state of a listener with its own files.
 pub(super) struct OwnTls {
     pub(super) listener: u8,
     files: TlsPaths,
@@ -65,7 +65,7 @@ impl OwnTls {
         lock(&self.state).error.clone()
     }
 
-    /// How the files are now, and whether they are to be read again.
+    /// Returns a snapshot of the files, and whether they need reloading.
     pub(super) fn look(&self) -> (FilesMark, bool) {
         let mark = FilesMark::of(paths_of(&self.files));
         let state = lock(&self.state);

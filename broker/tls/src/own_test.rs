@@ -1,4 +1,4 @@
-//! Files that one listener has for itself, and revocation lists.
+//! Tests of per-listener TLS files and CRLs.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use test_kit::certificates::{self, ALWAYS, DAY, Leaf, der, params, tls_client};
 
 use super::{TlsFiles, TlsStore, common_name, subject_name};
 
-/// An authority with its folder.
+/// A CA and its directory.
 struct Ca {
     folder: PathBuf,
     ca: certificates::Ca,

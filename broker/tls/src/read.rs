@@ -1,4 +1,4 @@
-//! One consistent reading of a set of TLS files. IO: files only.
+//! Loads a consistent set of TLS files into rustls configurations. IO: files only.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use super::standing::Standing;
 use super::surroundings::Surroundings;
 use super::tickets::Audience;
 
-/// The configuration of MQTT listeners, one for each way to ask for client certificates.
+/// MQTT listener configurations, one per client certificate mode.
 #[derive(Debug, Default)]
 pub struct ListenerTls {
     /// Absent where no listener has TLS.
@@ -36,7 +36,7 @@ pub struct ListenerTls {
 }
 
 struct Asking {
-    /// The listener's own authorities.
+    /// The listener's client CAs.
     trusted: Trusted,
     optional: Arc<ServerConfig>,
     required: Arc<ServerConfig>,
@@ -49,13 +49,13 @@ impl std::fmt::Debug for Asking {
 }
 
 impl ListenerTls {
-    /// Whether the listener's own authorities vouch for a client's chain.
+    /// Whether the listener's CAs accept a client's chain.
     pub(super) fn trusts(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
         self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain, now))
     }
 
-    /// The configuration for a listener; `None` when there is no certificate, or when it asks for
-    /// certificates and there are no trust anchors, which a checked configuration excludes.
+    /// Returns a listener's configuration. `None` if there is no server certificate, or no trust
+    /// anchor for requested client certificates. Configuration validation prevents both.
     #[must_use]
     pub fn for_listener(&self, asks: ClientCertificates) -> Option<&Arc<ServerConfig>> {
         match asks {
@@ -66,7 +66,7 @@ impl ListenerTls {
     }
 }
 
-/// One consistent reading of the files that say whom a server trusts.
+/// The result of loading the server's trust files.
 pub(super) struct ServerSide {
     pub(super) listeners: ListenerTls,
     /// `None`: there is no admin API.
@@ -74,7 +74,7 @@ pub(super) struct ServerSide {
     pub(super) trust: Trust,
 }
 
-/// One consistent reading of the peer files.
+/// The result of loading the peer files.
 pub(super) struct PeerSide {
     pub(super) tls: PeerTls,
     pub(super) served: ServedCertificate,
@@ -85,7 +85,7 @@ pub(super) struct PeerSide {
 }
 
 impl PeerSide {
-    /// It is in use from now on, so its dates count.
+    /// Registers the peer certificates for expiry monitoring.
     pub(super) fn note_in(&self, paths: &PeerTlsPaths, expiry: &Expiry) {
         expiry.note(&paths.certificate, &self.chain);
         expiry.note(&paths.ca, &self.authorities);
@@ -104,24 +104,23 @@ pub(super) fn served(
     Ok(ServedCertificate { fingerprint: Digest::of(leaf).to_string(), not_after: facts.not_after })
 }
 
-/// Digests of the files that say whom a server trusts.
+/// Digests of the server's trust files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Trust {
     pub(super) client: Option<String>,
     pub(super) admin: Option<String>,
 }
 
-/// Whose listeners are served.
+/// The broker's deployment mode.
 #[derive(Clone, Copy)]
 pub(super) enum Serves<'a> {
-    /// A broker that stands alone: it takes what Mosquitto takes, as far as that is safe.
+    /// A stand-alone broker, which accepts the same certificates as Mosquitto where safe.
     Alone,
-    /// A member of a cluster; with the trust anchor of its admin API's callers, where that shows the same
-    /// certificate.
+    /// A cluster member, with the admin client CA if the admin API serves the same certificate.
     Member { admin_ca: Option<&'a PathBuf> },
 }
 
-/// Reads whom listeners trust, and builds their configurations, which show the chains of `shown`.
+/// Reads the client CAs and builds listener configurations that serve the chains in `shown`.
 pub(super) fn read_server(
     files: &TlsPaths,
     serves: Serves<'_>,
@@ -181,7 +180,7 @@ pub(super) fn read_server(
         }
     };
     let listeners = ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking };
-    // Last, so that a reading that fails changes nothing.
+    // Do this last, so that a failed load changes nothing.
     shown.checker.admit(intake)?;
     if let Some(clients) = &clients {
         shown.checker.trust(&clients.certificates, &lists);
@@ -201,7 +200,7 @@ fn pair_error(files: &TlsPaths, reason: String) -> TlsError {
     }
 }
 
-/// The authorities of clients' certificates.
+/// Reads the client CAs.
 fn read_clients(files: &TlsPaths) -> Result<Option<Authorities>, TlsError> {
     let mut clients = None;
     for path in files.client_ca.iter().chain(&files.client_ca_folder) {
@@ -218,7 +217,7 @@ fn trusted(
     for authority in authorities {
         if let Some(key) = Facts::of(authority).and_then(|facts| facts.unverifiable_key()) {
             let name = name_of(authority);
-            tracing::warn!(name, "the key of an authority is {key}: what it has issued is refused");
+            tracing::warn!(name, "a CA's key is {key}: certificates that it issued are refused");
         }
     }
     let trusted = match serves {
@@ -242,7 +241,7 @@ pub(super) fn read_peer(
     let authorities = authorities(&paths.ca, &trust_pem)?;
     let standing = Standing::of_peer(&chain, &authorities, &paths.ca);
     let of_ca = damage(&trust_pem)
-        .map(|damage| format!("comes with {}, which {damage}", paths.ca.display()));
+        .map(|damage| format!("depends on {}, which {damage}", paths.ca.display()));
     let standing = standing.or_flawed(damage(&chain_pem).or(of_ca));
     let mut tls = PeerTls::new(chain.clone(), key, &authorities).map_err(|error| match error {
         PeerTlsError::Pair(fault) => TlsError::Pair {

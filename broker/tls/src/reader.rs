@@ -1,6 +1,6 @@
-//! Reads the numbers and length-prefixed vectors of TLS. Pure.
+//! A cursor for the integers and length-prefixed vectors of the TLS wire format. Pure.
 
-/// What is not read yet.
+/// The unread bytes.
 pub(super) struct Rest<'a>(pub(super) &'a [u8]);
 
 impl<'a> Rest<'a> {
@@ -14,13 +14,13 @@ impl<'a> Rest<'a> {
         Some(self.take(bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
     }
 
-    /// Bytes behind their length.
+    /// Reads a length-prefixed vector.
     pub(super) fn counted(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
         let length = self.number(length_bytes)?;
         self.take(length)
     }
 
-    /// The same behind a flag; empty without it.
+    /// Reads a vector preceded by a presence flag; empty if absent.
     pub(super) fn optional(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
         match self.number(1)? {
             0 => Some(&[]),

@@ -1,6 +1,6 @@
-//! Which chain a server shows, by the name that the client asks for (SNI). Pure.
+//! Selects the server certificate by SNI. Pure.
 //!
-//! Every certificate that MQTT listeners and the admin API show comes from here.
+//! MQTT listeners and the admin API obtain all their certificates here.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use super::ocsp::Stapler;
 /// The chains of one set of files.
 #[derive(Debug)]
 pub(super) struct Chains {
-    /// For clients that ask for no name, or for one that is not in `by_name`.
+    /// The default, for clients without SNI or with a name that is not in `by_name`.
     main: Arc<CertifiedKey>,
-    /// By names in lower case; a wildcard is written `*.example.com`.
+    /// Keyed by lower-case name; a wildcard is written `*.example.com`.
     by_name: HashMap<String, Arc<CertifiedKey>>,
 }
 
 impl Chains {
-    /// Of two chains with one name, the first is shown.
+    /// If two chains share a name, the first is served.
     pub(super) fn new<'a>(
         main: Arc<CertifiedKey>,
         named: impl Iterator<Item = (&'a [String], &'a Arc<CertifiedKey>)>,
@@ -48,15 +48,15 @@ impl Chains {
     }
 }
 
-/// Gives each handshake one of the chains that are in use at that moment.
+/// Selects one of the currently active chains for each handshake.
 #[derive(Debug)]
 pub(super) struct Resolver {
     pub(super) chains: Arc<ArcSwap<Chains>>,
-    /// The admin API shows the main chain, whatever its caller asks for.
+    /// `false` for the admin API, which ignores SNI and serves the main chain.
     pub(super) goes_by_name: bool,
     /// `None`: no OCSP response is stapled.
     pub(super) stapler: Option<Arc<Stapler>>,
-    /// A staple ends by it.
+    /// Determines staple expiry.
     pub(super) clock: Arc<dyn TlsClock>,
 }
 

@@ -1,6 +1,6 @@
-//! The certificates that a set of listeners shows. IO: files only.
+//! Loads and reloads the server certificates of a set of listeners. IO: files only.
 //!
-//! Each is read by itself, so a bad one keeps neither the others nor new trust anchors out.
+//! Each loads independently, so a bad one blocks neither the others nor new trust anchors.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,26 +26,26 @@ use super::surroundings::Surroundings;
 use super::tickets::{KeyShare, TicketKeys};
 use broker_process::telemetry::Chain;
 
-/// A chain and its key, as they were read.
+/// A loaded chain and its key.
 pub(super) struct Pair {
     pub(super) certified: Arc<CertifiedKey>,
-    /// The chain without what other files add to it.
+    /// The chain without intermediates added from other files.
     in_file: Vec<CertificateDer<'static>>,
     served: ServedCertificate,
     standing: Standing,
     share: KeyShare,
-    /// The server names that it is shown for; the main one has none.
+    /// The SNI names that it is served for; empty for the main certificate.
     names: Vec<String>,
     /// A part of its file can't be read.
     is_damaged: bool,
 }
 
-/// What is in use of the certificates of one [`TlsPaths`].
+/// The active server certificates of one [`TlsPaths`].
 pub(super) struct Shown {
     main: Pair,
     /// In the order of the configuration. `None`: its files were never usable.
     named: Vec<Option<Pair>>,
-    /// Each refused chain, and the one that it was to replace. Time may change the verdict.
+    /// Each rejected chain and the chain it would replace. It may become acceptable later.
     refused: Vec<(Standing, Standing)>,
     chains: Arc<ArcSwap<Chains>>,
     pub(super) tickets: Arc<TicketKeys>,
@@ -55,8 +55,9 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    /// Takes certificates whatever their dates and purposes, with a warning. A member of a cluster starts
-    /// without a named certificate, because its Secret may come later; the error is given beside it.
+    /// Loads the certificates; invalid dates and key usages only cause a warning. A cluster member
+    /// can start without a named certificate, whose Secret may come later; that error is returned
+    /// too.
     ///
     /// # Errors
     /// A file can't be read, or a certificate and its key don't belong together.
@@ -96,10 +97,10 @@ impl Shown {
         Ok((this, first_error))
     }
 
-    /// Reads all again, and shows those that are fit from now on.
+    /// Reloads all certificates and serves the acceptable ones.
     ///
     /// # Errors
-    /// The first certificate that is refused. What it was to replace stays in use.
+    /// The first rejected certificate. Its predecessor stays active.
     pub(super) fn reload(&mut self, files: &TlsPaths) -> Result<(), TlsError> {
         let mut reading = Reading::new(files, self.surroundings.now());
         let (path, old) = (&files.server_certificate, Some(&self.main));
@@ -130,14 +131,14 @@ impl Shown {
         }
     }
 
-    /// Has OCSP responses fetched for the certificates in use, where that is configured.
+    /// Starts OCSP stapling for the active certificates, if configured.
     fn staple(&self, issuers: &[CertificateDer<'static>]) {
         let Some(stapler) = &self.checker.stapler else { return };
         let pairs = std::iter::once(&self.main).chain(self.named.iter().flatten());
         stapler.serve(&pairs.map(|pair| Arc::clone(&pair.certified)).collect::<Vec<_>>(), issuers);
     }
 
-    /// Whether a certificate that was refused would be taken now.
+    /// Whether a previously rejected certificate is now acceptable.
     pub(super) fn is_due(&self) -> bool {
         self.refused.iter().any(|(new, old)| new.replaces(old, self.surroundings.now()))
     }
@@ -147,7 +148,7 @@ impl Shown {
         &self.main.served
     }
 
-    /// What a server takes its chain from; it follows every reload.
+    /// Returns a certificate resolver that reflects every reload.
     pub(super) fn resolver(&self, goes_by_name: bool) -> Arc<Resolver> {
         let (stapler, clock) = (self.checker.stapler.clone(), Arc::clone(&self.surroundings.clock));
         Arc::new(Resolver { chains: Arc::clone(&self.chains), goes_by_name, stapler, clock })
@@ -159,9 +160,9 @@ fn chains(main: &Pair, named: &[Option<Pair>]) -> Chains {
     Chains::new(Arc::clone(&main.certified), named)
 }
 
-/// One reading of the certificates of a set of files.
+/// The state of one certificate load.
 pub(super) struct Reading {
-    /// Intermediates that a certificate's own file may leave out.
+    /// Intermediates that a certificate file may omit.
     issuers: Vec<CertificateDer<'static>>,
     now: i64,
     refused: Vec<(Standing, Standing)>,
@@ -173,13 +174,13 @@ impl Reading {
         for path in &files.server_issuers {
             if let Err(error) = issuers.add(path) {
                 let error = Chain(&error).to_string();
-                tracing::warn!(error, "nothing of it can complete the chain that a listener shows");
+                tracing::warn!(error, "cannot use an issuer file to complete a listener's chain");
             }
         }
         Self { issuers: issuers.certificates, now, refused: Vec::new() }
     }
 
-    /// Reads a chain and its key. `old`: what it is to replace.
+    /// Reads a chain and its key, to replace `old`.
     pub(super) fn pair(
         &self,
         certificate: &Path,
@@ -214,15 +215,15 @@ impl Reading {
         })
     }
 
-    /// Holds it against `new` if it stands alone where `old` has an intermediate.
+    /// Marks `new` as defective if it has no intermediate although `old` has one.
     fn with_intermediate(&self, new: Pair, old: Option<&Pair>) -> Pair {
         let Some(old) = old else { return new };
         let flaw = drops_intermediate(&new.certified.cert, &old.certified.cert, &self.issuers);
         Pair { standing: new.standing.or_flawed(flaw), ..new }
     }
 
-    /// A member of a cluster follows a change of issuer or names. The operator has checked the names
-    /// against its spec, and writes the file before it restarts the brokers with the new ones.
+    /// A cluster member accepts a change of issuer or names. The operator has checked the names
+    /// against the spec, and writes the file before it restarts the brokers with the new names.
     fn named(
         &self,
         entry: &NamedCertificate,
@@ -237,8 +238,8 @@ impl Reading {
             let lost = names.find(|name| covers(&before, name) && !covers(&own, name));
             pair.standing = pair.standing.or_flawed(lost.map(|name| {
                 format!(
-                    "is not for {name}: issue one with that name, or take the name out of server_names \
-                     and restart the broker"
+                    "is not valid for {name}: issue one with that name, or remove the name from \
+                     server_names and restart the broker"
                 )
             }));
             pair = self.with_intermediate(pair, Some(old));
@@ -246,18 +247,18 @@ impl Reading {
         for name in &entry.server_names {
             if !covers(&own, name) {
                 let file = entry.certificate.display();
-                tracing::warn!(%file, name, "a certificate is shown for a name that it does not have");
+                tracing::warn!(%file, name, "a certificate is served for a name that it does not cover");
             }
         }
         let names = if entry.server_names.is_empty() { own } else { entry.server_names.clone() };
         if names.is_empty() {
-            let reason = "has no DNS name: say in server_names which names it is for".to_owned();
+            let reason = "has no DNS name: list its hostnames in server_names".to_owned();
             return Err(TlsError::Unfit { path: entry.certificate.clone(), reason });
         }
         Ok(Pair { names, ..pair })
     }
 
-    /// Gives `new` back if it is to replace `old`.
+    /// Returns `new` if it may replace `old`.
     fn judge(&mut self, path: &Path, new: Pair, old: Option<&Pair>) -> Result<Pair, TlsError> {
         if let Some(old) = old
             && let Err(error) = new.standing.check(path, &old.standing, self.now)
@@ -271,8 +272,8 @@ impl Reading {
             tracing::warn!(
                 file = %path.display(),
                 names = lost.join(", "),
-                "a listener's new certificate lacks names of the one before: clients that use them \
-                 refuse it"
+                "a listener's new certificate lacks names of the previous one: clients that use \
+                 them will reject it"
             );
         }
         Ok(new)
@@ -281,7 +282,7 @@ impl Reading {
     fn warn(&self, path: &Path, taken: &Pair) {
         if let Some(reason) = taken.standing.fault(self.now) {
             let file = path.display();
-            tracing::warn!(%file, "clients refuse a listener's certificate, which {reason}");
+            tracing::warn!(%file, "clients will reject a listener's certificate, which {reason}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Whether a new chain replaces the one in use. Pure: time is passed in, as Unix seconds.
+//! Decides whether a new certificate chain may replace the active one. Pure: time is a parameter.
 //!
-//! A reload must not make things worse: a chain that the other side would refuse never replaces one
-//! that it accepts. Where both are refused, the new one is taken unless it is the worse of the two.
+//! A chain that clients or peers would reject never replaces one that they accept. If both are
+//! invalid, the new one is used unless it is worse. Times are Unix seconds.
 
 use std::path::Path;
 
@@ -15,22 +15,22 @@ use super::error::TlsError;
 /// How far the broker's clock may be behind the clients', in seconds.
 const CLOCK_BEHIND_MAX: i64 = 3_600;
 
-/// What decides whether the other side accepts a chain.
+/// The validity period and defects of a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Standing {
     /// When the certificate and its intermediate are both valid.
     from: i64,
     until: i64,
-    /// The name of the intermediate, where it ends before the certificate.
+    /// The intermediate's name, if it expires before the leaf.
     ends_with: Option<String>,
-    /// What no clock mends, and what to do.
+    /// A defect that is independent of time, with its remedy.
     flaw: Option<String>,
     /// Some clients accept it despite the flaw, such as those that have the intermediate themselves.
     suits_some: bool,
 }
 
 impl Standing {
-    /// Of a listener's chain. `in_use`: the chain that it is to replace, or none.
+    /// Evaluates a listener's chain. `in_use` is the chain to replace, or empty.
     pub(super) fn of_server(chain: &[CertificateDer<'_>], in_use: &[CertificateDer<'_>]) -> Self {
         match wrong_purpose(chain, false) {
             Some(flaw) => Self::of(chain, Some(flaw)),
@@ -38,7 +38,7 @@ impl Standing {
         }
     }
 
-    /// Of a broker's chain towards its peers, who trust the `anchors` in the file `ca`.
+    /// Evaluates a peer chain against `anchors`, read from the file `ca`.
     pub(super) fn of_peer(
         chain: &[CertificateDer<'_>],
         anchors: &[CertificateDer<'_>],
@@ -46,15 +46,14 @@ impl Standing {
     ) -> Self {
         let untrusted = (!leads_to(chain, anchors)).then(|| {
             format!(
-                "leads to no authority in {}: add its intermediate behind it, or its authority to \
-                 that file",
+                "does not chain to a CA in {}: append its intermediate, or add its CA to that file",
                 ca.display()
             )
         });
         Self::of(chain, wrong_purpose(chain, true).or(untrusted))
     }
 
-    /// Adds a flaw that only some clients meet, unless it has one.
+    /// Records a defect that affects only some clients, unless one is already recorded.
     pub(super) fn or_flawed(self, flaw: Option<String>) -> Self {
         match self.flaw.is_none() && flaw.is_some() {
             true => Self { flaw, suits_some: true, ..self },
@@ -76,22 +75,22 @@ impl Standing {
         this
     }
 
-    /// Why the other side refuses it now and what to do, in words that follow "the certificate".
+    /// Why the chain is invalid now, with a remedy, as a phrase that follows "the certificate".
     pub(super) fn fault(&self, now: i64) -> Option<String> {
         if self.flaw.is_some() || self.is_good(now) {
             return self.flaw.clone();
         }
-        let clock = format!("this broker's clock says {}", date(now));
+        let clock = format!("this broker's clock reads {}", date(now));
         let until = date(self.until);
         Some(match &self.ends_with {
             _ if now <= self.until => format!(
-                "is valid from {} on, and {clock}: wait until then, or set the clock",
+                "is not valid until {}, and {clock}: wait until then, or correct the clock",
                 date(self.from)
             ),
-            None => format!("is out of date since {until}, and {clock}: renew it"),
+            None => format!("expired at {until}, and {clock}: renew it"),
             Some(name) => format!(
-                "has an intermediate, {name}, that is out of date since {until}, and {clock}: put a \
-                 current one behind it"
+                "has an intermediate, {name}, that expired at {until}, and {clock}: replace the \
+                 intermediate"
             ),
         })
     }
@@ -100,7 +99,7 @@ impl Standing {
         self.flaw.is_none() && (self.from..=self.until).contains(&now)
     }
 
-    /// Whether it is to be shown now in place of `old`.
+    /// Whether this chain should replace `old` now.
     pub(super) fn replaces(&self, old: &Self, now: i64) -> bool {
         if self.is_good(now) {
             return true;
@@ -118,10 +117,10 @@ impl Standing {
         !old.is_good(now) || (old.until < latest && self.from <= latest)
     }
 
-    /// Compares it, read from the file `path`, with the chain in use.
+    /// Compares this chain, read from `path`, with the active chain.
     ///
     /// # Errors
-    /// The chain in use is to stay.
+    /// The active chain must be kept.
     pub(super) fn check(&self, path: &Path, old: &Self, now: i64) -> Result<(), TlsError> {
         match self.fault(now).filter(|_| !self.replaces(old, now)) {
             Some(reason) => Err(TlsError::Unfit { path: path.to_owned(), reason }),
@@ -130,7 +129,7 @@ impl Standing {
     }
 }
 
-/// A peer's certificate is a client's too.
+/// Checks key usage. A peer certificate also serves as a client certificate.
 fn wrong_purpose(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<String> {
     let leaf = Facts::of(chain.first()?)?;
     let is_fit = leaf.is_for(Purpose::Server) && (!is_client_too || leaf.allows(Purpose::Client));
@@ -140,8 +139,8 @@ fn wrong_purpose(chain: &[CertificateDer<'_>], is_client_too: bool) -> Option<St
     };
     (!is_fit).then(|| {
         format!(
-            "is not for {whom}: issue one whose key usage has digitalSignature and whose extended \
-             key usage has {purposes}"
+            "is not valid for {whom}: issue one whose key usage has digitalSignature and whose \
+             extended key usage has {purposes}"
         )
     })
 }

@@ -1,4 +1,4 @@
-//! The TLS configurations in use, and what the status report says of them.
+//! The store of active TLS configurations, with reloading and status reporting.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -25,15 +25,15 @@ use super::surroundings::Surroundings;
 use broker_process::sync::lock;
 use broker_process::telemetry::Chain;
 
-/// What is in use. Shared by everything that opens or accepts TLS connections.
+/// The active TLS state, shared by all code that opens or accepts TLS connections.
 pub struct TlsStore {
     files: TlsFiles,
     listeners: ArcSwap<ListenerTls>,
-    /// Of listeners with files of their own.
+    /// Listeners with their own files.
     own: Vec<OwnTls>,
-    /// Of sources of identity, in their order.
+    /// Identity provider CAs, in configuration order.
     outside: Vec<Arc<OutsideCa>>,
-    /// Of the factory certificates that enrolment takes.
+    /// Revocation checks for enrolment's factory certificates.
     pub(super) factory: Arc<Checker>,
     admin: ArcSwapOption<ServerConfig>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
@@ -47,16 +47,16 @@ struct State {
     peer_error: Option<ReloadError>,
     server_mark: FilesMark,
     peer_mark: FilesMark,
-    /// `None`: no listener has TLS of these files.
+    /// `None` if no listener uses the shared TLS files.
     shown: Option<Shown>,
-    /// Of the peer certificate in use.
+    /// The validity of the active peer certificate.
     peer_standing: Option<Standing>,
-    /// Of one that was refused. Time may change the verdict.
+    /// A rejected peer certificate, which may become acceptable later.
     peer_refused: Option<Standing>,
 }
 
 impl State {
-    /// Whether a server's certificate that was refused would be taken now.
+    /// Whether a previously rejected server certificate is now acceptable.
     fn is_server_due(&self) -> bool {
         self.shown.as_ref().is_some_and(Shown::is_due)
     }
@@ -67,7 +67,7 @@ impl State {
     }
 }
 
-/// States of all files, to be compared with later ones.
+/// Metadata snapshots of all files, for change detection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Marks {
     server: FilesMark,
@@ -85,17 +85,17 @@ impl TlsStore {
     /// Reads all files.
     ///
     /// # Errors
-    /// The first file that is missing, unreadable or does not fit the others.
+    /// The first file that is missing, unreadable or inconsistent with the others.
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         Self::load_with_clock(files, Arc::new(SystemClock::start()))
     }
 
-    /// Reads all files. Handshakes, tickets, reloads, revocation checks and enrolment go by `clock`.
+    /// Reads all files. Handshakes, tickets, reloads, revocation checks and enrolment use `clock`.
     ///
     /// # Errors
     /// As [`TlsStore::load`].
     pub fn load_with_clock(files: TlsFiles, clock: Arc<dyn TlsClock>) -> Result<Self, TlsError> {
-        // Marks are taken before reading: a change in between is seen as one, never missed.
+        // Snapshot the metadata before reading, so that a concurrent change is not missed.
         let (server_mark, peer_mark) = (files.server_mark(), files.peer_mark());
         let is_alone = files.cluster.is_none();
         let surroundings = Surroundings {
@@ -160,8 +160,8 @@ impl TlsStore {
         })
     }
 
-    /// Lets clients resume their sessions at every broker that has this secret and the same server
-    /// key. Until the secret is set, a ticket holds for this process alone. The first call counts.
+    /// Enables session resumption across brokers with this secret and the same server key. Until
+    /// then, tickets are valid only in this process. Only the first call has an effect.
     pub fn share_tickets(&self, secret: SharedSecret) {
         self.surroundings.secret.get_or_init(|| secret);
     }
@@ -172,8 +172,8 @@ impl TlsStore {
         self.listeners.load_full()
     }
 
-    /// The configuration of a listener, to be taken at each accept. `None`: there is no certificate,
-    /// or no trust anchor although it asks for certificates, which a checked configuration excludes.
+    /// Returns a listener's configuration; call it on each accept. `None` if the certificate or a
+    /// required trust anchor is missing, which configuration validation prevents.
     #[must_use]
     pub fn listener(&self, number: u8, asks: ClientCertificates) -> Option<Arc<ServerConfig>> {
         self.in_use(number).for_listener(asks).map(Arc::clone)
@@ -184,10 +184,10 @@ impl TlsStore {
         own.map_or_else(|| self.listeners(), OwnTls::in_use)
     }
 
-    /// Finds who vouches for the chain of a finished handshake. A resumed session is verified too.
+    /// Finds the CAs that accept the chain of a completed handshake, including a resumed one.
     ///
     /// # Errors
-    /// Nobody vouches for it on this listener.
+    /// No CA accepts it on this listener.
     pub fn issuers(
         &self,
         listener: u8,
@@ -207,27 +207,25 @@ impl TlsStore {
         Ok(Issuers { is_own, outside })
     }
 
-    /// The fingerprints of the CAs that a source of identity has loaded from this file.
+    /// The fingerprints of the CAs that an identity provider loaded from this file.
     pub fn source_cas(&self, ca_file: &std::path::Path) -> Vec<String> {
         self.outside.iter().find_map(|source| source.loaded_from(ca_file)).unwrap_or_default()
     }
 
-    /// Whether any listener would take the chain for that of one of the broker's own users.
+    /// Whether any listener would accept the chain as a built-in user's.
     pub fn names_own_user(&self, chain: &[CertificateDer<'_>]) -> bool {
         let trusts = |tls: Arc<ListenerTls>| tls.trusts(chain, self.surroundings.now());
         trusts(self.listeners()) || self.own.iter().any(|own| trusts(own.in_use()))
     }
 
-    /// The configuration of the admin API, to be taken at each accept: a client certificate is
-    /// asked for, not required, so that probes and scrapers come in without. `None`: the broker
-    /// stands alone and has no admin API.
+    /// Returns the admin API's configuration; call it on each accept. Client certificates are
+    /// optional, so that probes and scrapers can connect. `None` for a stand-alone broker.
     #[must_use]
     pub fn admin(&self) -> Option<Arc<ServerConfig>> {
         self.admin.load_full()
     }
 
-    /// The configurations of peer links, which read it at each new link. `None`: the broker stands
-    /// alone and has no peers.
+    /// The peer configurations, read for each new link. `None` for a stand-alone broker.
     #[must_use]
     pub fn peer(&self) -> Option<Arc<ArcSwap<PeerTls>>> {
         self.peer.clone()
@@ -244,7 +242,7 @@ impl TlsStore {
         &self.surroundings.revoked
     }
 
-    /// What is in use, and why the newest files are not.
+    /// Reports the active certificates and any reload error.
     #[must_use]
     pub fn status(&self) -> CertificateStatus {
         let state = self.state();
@@ -258,7 +256,7 @@ impl TlsStore {
         status
     }
 
-    /// The revocation checks of all files and sources, and of enrolment.
+    /// The revocation checkers of all listeners, identity providers and enrolment.
     pub(super) fn checkers(&self) -> Vec<Arc<Checker>> {
         let shared = self.state().shown.as_ref().map(|shown| Arc::clone(&shown.checker));
         let outside = self.outside.iter().map(|authority| Arc::clone(&authority.checker));
@@ -266,21 +264,21 @@ impl TlsStore {
         listeners.chain(outside).chain([Arc::clone(&self.factory)]).collect()
     }
 
-    /// The state of each file and URL of revocation lists, each responder and each staple.
+    /// The state of each CRL file, CRL URL, responder and staple.
     pub fn revocation_checks(&self) -> Vec<RevocationCheck> {
         self.checkers().iter().flat_map(|checker| checker.report(self.surroundings.now())).collect()
     }
 
-    /// The numbers of the questions to OCSP responders, by scope.
+    /// OCSP statistics, by scope.
     #[must_use]
     pub fn ocsp_counts(&self) -> Vec<(String, OcspCounts)> {
         let now = self.surroundings.now();
         self.checkers().iter().filter_map(|checker| checker.ocsp_counts(now)).collect()
     }
 
-    /// Reads again what has changed since it was last read; everything when `force` is set. What
-    /// can't be used is logged and reported by [`TlsStore::status`]; what was in use stays.
-    /// A certificate that was refused for its dates is read again when its time has come.
+    /// Reloads changed files, or all files if `force` is set. Errors are logged and reported by
+    /// [`TlsStore::status`], and the previous files stay active. A certificate rejected for its
+    /// dates is reloaded once it becomes acceptable.
     pub fn reload(&self, force: bool) {
         let mut state = self.state();
         let mark = self.files.server_mark();
@@ -297,19 +295,19 @@ impl TlsStore {
         self.outside.iter().for_each(|authority| authority.reload(force));
     }
 
-    /// For each certificate file in use, the earliest end in it as Unix time.
+    /// The earliest expiry per active certificate file, as Unix time.
     #[must_use]
     pub fn file_ends(&self) -> Vec<(String, u64)> {
         self.surroundings.expiry.ends()
     }
 
-    /// The certificates in use, each behind its file. Of a general trust store only the last to expire.
+    /// Active (file, certificate) pairs. A general trust store contributes only its last to expire.
     #[must_use]
     pub fn certificates(&self) -> Vec<(String, broker_certificates::Facts)> {
         self.surroundings.expiry.certificates()
     }
 
-    /// Warns of certificates that have passed a threshold.
+    /// Warns about certificates that have crossed an expiry threshold.
     pub(super) fn look_at_dates(&self) {
         self.surroundings.expiry.look(self.surroundings.now());
     }
@@ -319,8 +317,8 @@ impl TlsStore {
         self.files.server.is_some() || self.files.cluster.is_some() || !self.own.is_empty()
     }
 
-    /// Whether files differ from what was last read, and a reading of them that a later call can
-    /// be compared with: files that are being replaced one by one are best left to settle.
+    /// Returns a snapshot if files have changed since the last load. Callers compare snapshots to
+    /// wait until a multi-file update has finished.
     pub(super) fn pending(&self) -> Option<Marks> {
         let state = self.state();
         let outside = self.outside.iter().map(|authority| authority.look());
@@ -390,7 +388,7 @@ impl TlsStore {
     }
 }
 
-/// A start has nothing to keep, so it takes what it can read.
+/// At startup there is no previous certificate, so any readable one is accepted.
 fn load_peer(paths: &PeerTlsPaths, surroundings: &Surroundings) -> Result<PeerSide, TlsError> {
     read_peer(paths, surroundings).inspect(|peer| peer.note_in(paths, &surroundings.expiry))
 }
@@ -398,8 +396,12 @@ fn load_peer(paths: &PeerTlsPaths, surroundings: &Surroundings) -> Result<PeerSi
 pub(super) fn report(side: &'static str, error: &TlsError, at: i64) -> ReloadError {
     let mut message = Chain(error).to_string();
     if matches!(error, TlsError::Read { .. }) {
-        message.push_str(": put the file there, and let the broker's user read it");
+        message.push_str(": ensure that the file exists and the broker's user can read it");
     }
-    tracing::error!(side, error = message, "new TLS files are refused, the old ones stay in use");
+    tracing::error!(
+        side,
+        error = message,
+        "new TLS files are refused; the previous ones remain in use"
+    );
     ReloadError { message, at }
 }

@@ -1,4 +1,4 @@
-//! Files that fit are used; files that don't are reported and change nothing.
+//! Tests that valid TLS files are applied, and invalid ones are reported and ignored.
 
 use std::path::Path;
 use std::time::Duration;

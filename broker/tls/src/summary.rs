@@ -1,4 +1,4 @@
-//! Certificates as the admin API shows and searches them. Pure.
+//! Certificate summaries and search for the admin API. Pure.
 
 use broker_admin_api::CertificateSummary;
 use broker_certificates::Facts;
@@ -9,7 +9,7 @@ use x509_parser::certificate::Validity;
 
 use crate::revoked::Listed;
 
-/// What a certificate says, and whether it is on a list.
+/// Summarises a certificate, including whether it is revoked.
 #[must_use]
 pub fn summary(facts: &Facts, listed: &Listed) -> CertificateSummary {
     let issuer = IssuerId::of_name(&facts.issuer);
@@ -28,11 +28,11 @@ fn hexadecimal(serial: &[u8]) -> String {
     Serial::from_bytes(serial).map(String::from).unwrap_or_default()
 }
 
-/// What a search needs of a certificate. It is read without copies, because a search reads the
+/// The searchable fields of a certificate. Parsing is zero-copy, because a search scans the
 /// certificates of all connections.
 #[derive(Debug, Clone, Copy)]
 pub struct Glance<'a> {
-    /// The end of its validity, Unix seconds.
+    /// Expiry, in Unix seconds.
     pub not_after: i64,
     serial: &'a [u8],
     /// Subject and issuer in DER.
@@ -58,7 +58,7 @@ impl<'a> Glance<'a> {
         Some(Self { not_after, serial: serial.data, names: [subject.data, issuer.data] })
     }
 
-    /// Whether a value in one of its names, or its serial number, holds this text.
+    /// Whether the subject, issuer or serial number contains this text.
     #[must_use]
     pub fn has(&self, text: &str) -> bool {
         let is_in = |name: &&[u8]| {
@@ -88,7 +88,7 @@ impl<'a> From<&'a Facts> for Glance<'a> {
     }
 }
 
-/// A part of a serial number as the admin API writes it: in lower case, and without colons.
+/// Normalises a partial serial number to the admin API's format: lower case, without colons.
 #[must_use]
 pub fn serial_digits(text: &str) -> String {
     text.replace(':', "").to_ascii_lowercase()

@@ -1,4 +1,4 @@
-//! What the TLS of a broker depends on beside its files.
+//! Broker-wide TLS context: clock, cluster secret, revocations and expiry monitoring.
 
 use std::sync::{Arc, OnceLock};
 
@@ -8,12 +8,12 @@ use super::clock::TlsClock;
 use super::expiry::Expiry;
 use super::revoked::Revoked;
 
-/// The same for all listeners of a broker.
+/// State shared by all listeners of a broker.
 #[derive(Debug, Clone)]
 pub(super) struct Surroundings {
-    /// All dates and waits go by it.
+    /// The clock for all dates and delays.
     pub(super) clock: Arc<dyn TlsClock>,
-    /// The broker is no member of a cluster.
+    /// Whether the broker is stand-alone.
     pub(super) is_alone: bool,
     /// Set once the replicated state is open, which is after the files are read.
     pub(super) secret: Arc<OnceLock<SharedSecret>>,

@@ -1,17 +1,17 @@
-//! Looks at the TLS files again and again, and reloads them once a change has settled.
+//! Polls the TLS files, and reloads them once a change has settled.
 //!
-//! Polling rather than a watch of the file system: a few `stat` calls a second cost nothing, work
-//! on every file system, and see the link swap by which Kubernetes replaces a mounted Secret.
+//! Unlike file system notifications, polling works on every file system and detects the symlink
+//! swap with which Kubernetes updates a mounted Secret. It costs a few `stat` calls per second.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::store::TlsStore;
 
-/// Between two looks. A change is in use after one to two of them.
+/// The polling interval. A change takes effect within one to two intervals.
 pub const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Watches for as long as it is polled.
+/// Watches the files until cancelled.
 pub async fn watch(store: Arc<TlsStore>) {
     if !store.has_files() {
         return std::future::pending().await;
@@ -23,7 +23,7 @@ pub async fn watch(store: Arc<TlsStore>) {
         interval.tick().await;
         store.look_at_dates();
         let pending = store.pending();
-        // Certificate and key may be written one after the other: wait until both stand still.
+        // The certificate and key may be written separately, so wait until both are stable.
         if pending.is_some() && pending == seen {
             store.reload(false);
             seen = None;

@@ -1,4 +1,4 @@
-//! What a process that has nothing to do holds and uses, from /proc (Linux only).
+//! Memory, CPU time and wake-ups of an idle process, read from /proc (Linux only).
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ pub fn watch(pid: u32, length: Duration) -> Result<AtRest> {
     std::thread::sleep(length);
     let (after, seconds) = (threads(pid)?, began.elapsed().as_secs_f64());
     let path = format!("/proc/{pid}/smaps_rollup");
-    let memory = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
+    let memory = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
     let bytes = |name: &str| {
         let found = kibibytes(&memory, name).map(|kibibytes| kibibytes * 1024);
         found.with_context(|| format!("{path} has no {name}"))
@@ -55,12 +55,14 @@ pub fn watch(pid: u32, length: Duration) -> Result<AtRest> {
 fn threads(pid: u32) -> Result<Threads> {
     let path = format!("/proc/{pid}/task");
     let mut sum = Threads::default();
-    for thread in std::fs::read_dir(&path).with_context(|| format!("read {path}"))?.flatten() {
+    for thread in std::fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?.flatten()
+    {
         // One that has ended meanwhile counts no more.
         let read = |file: &str| std::fs::read_to_string(thread.path().join(file));
         let (Ok(times), Ok(status)) = (read("schedstat"), read("status")) else { continue };
         sum.count += 1;
-        sum.cpu += cpu(&times).context("schedstat has no time: is the kernel without it?")?;
+        sum.cpu += cpu(&times)
+            .context("schedstat has no CPU time: the kernel may lack scheduler statistics")?;
         sum.wakes += wakes(&status).context("no voluntary_ctxt_switches in status")?;
     }
     ensure!(sum.count > 0, "{path} has no thread");

@@ -1,4 +1,4 @@
-//! The figures of the list of clients: the time for a page, and what it costs a publisher.
+//! `mqtt-bench clients`: page latency of the client list, and its effect on publishers.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,28 +25,30 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// How long the publishers are watched while nobody lists.
 const UNDISTURBED: Duration = Duration::from_secs(3);
 
-/// Measures the time for a page of clients in each order and for a search, and the longest wait of a publisher meanwhile.
+/// Measures the client list's page latency for each sort order and for searches, and the worst
+/// publish latency meanwhile.
 ///
-/// It starts brokers on loopback. Devices leave durable sessions with one subscription each, and a message waits for every second
-/// one. Two publishers send messages of QoS 1, one at a time: the first to a topic that nobody wants, the second to those sessions.
+/// Starts brokers on loopback, with offline durable sessions that have one subscription each. Half
+/// of them have a queued message. Two publishers send QoS 1 messages one at a time: one to a topic
+/// without subscribers, the other to those sessions.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ClientsArgs {
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// How many sessions.
+    /// Number of sessions.
     #[arg(long, default_value_t = 1_000_000, value_parser = value_parser!(u32).range(1_000..=1_000_000))]
     sessions: u32,
-    /// How many brokers. Each has all sessions in its memory.
+    /// Number of brokers. Each holds all sessions in memory.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=5))]
     brokers: u8,
-    /// Requests that are timed for each row.
+    /// Timed requests per row.
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Fail if a page takes more than so many milliseconds.
+    /// Fail if a page takes more than this many milliseconds.
     #[arg(long, value_name = "MILLISECONDS")]
     page_max: Option<u64>,
-    /// Fail if a publisher waits for more than so many milliseconds during a listing.
+    /// Fail if a publisher waits more than this many milliseconds during a listing.
     #[arg(long, value_name = "MILLISECONDS")]
     wait_max: Option<u64>,
 }
@@ -78,14 +80,14 @@ struct Rig<'a> {
 impl Rig<'_> {
     fn measure(&self, args: &ClientsArgs) -> Result<()> {
         let absent = ClientQuery { connected: Some(false), ..ClientQuery::default() };
-        until("all devices have left", || {
+        until("all devices are offline", || {
             let list = self.page(&absent)?;
             let found = list.clients.len() + list.more as usize;
             ensure!(found == self.devices, "{found} sessions are listed");
             Ok(())
         })?;
         let title = format!("Pages of 100 of {} sessions; brokers: {}", self.devices, args.brokers);
-        let waits = ["longest wait for PUBACK", "the same with a commit"];
+        let waits = ["longest wait for PUBACK", "with a Raft commit"];
         print_head(&title, &["request", "median", "slowest", waits[0], waits[1]]);
         let ((), [plain, committed]) = self.while_publishing(|| {
             std::thread::sleep(UNDISTURBED);
@@ -108,8 +110,8 @@ impl Rig<'_> {
         println!("\nThe slowest page took {slowest:.1?}. The longest wait was {longest:.1?}.");
         let is_within =
             |time, max: Option<u64>| max.is_none_or(|max| time <= Duration::from_millis(max));
-        ensure!(is_within(slowest, args.page_max), "a page is above --page-max");
-        ensure!(is_within(longest, args.wait_max), "a wait is above --wait-max");
+        ensure!(is_within(slowest, args.page_max), "page latency exceeds --page-max");
+        ensure!(is_within(longest, args.wait_max), "PUBACK latency exceeds --wait-max");
         Ok(())
     }
 
@@ -118,13 +120,13 @@ impl Rig<'_> {
         let search = |text| ClientQuery { search: Some(text), ..ClientQuery::default() };
         let after = self.page(&by(ClientOrder::Id))?.clients.pop();
         Ok([
-            ("by identifier", by(ClientOrder::Id)),
+            ("by client ID", by(ClientOrder::Id)),
             ("the next page", ClientQuery { after, ..ClientQuery::default() }),
             ("by queue", by(ClientOrder::Queue)),
             ("by drops", by(ClientOrder::Drops)),
             ("by delay", by(ClientOrder::Delay)),
-            ("a search that finds one", search(format!("g-{}", self.devices - 1))),
-            ("a search that finds all", search("returning".to_owned())),
+            ("search, one match", search(format!("g-{}", self.devices - 1))),
+            ("search, all match", search("returning".to_owned())),
         ])
     }
 
@@ -165,7 +167,7 @@ impl Rig<'_> {
             request::publish(connection.version(), PacketId::MIN, message, connection.output())?;
             let started = Instant::now();
             let answer = tokio::time::timeout(WITHIN, connection.receive()).await;
-            check_puback(answer.context("no PUBACK came")??)?;
+            check_puback(answer.context("no PUBACK received")??)?;
             longest = longest.max(started.elapsed());
             tokio::time::sleep(PAUSE).await;
         }

@@ -1,4 +1,4 @@
-//! Idle connections: what opening one costs, and what one holds.
+//! `mqtt-bench idle`: the CPU time to open a connection, and the memory of an idle connection.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -21,10 +21,11 @@ const PING: Duration = Duration::from_secs(120);
 /// How long the broker is waited for until it has no work left.
 const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 
-/// Opens many connections that then do nothing, and reports what opening one cost and, with --pid, what one holds.
+/// Opens many idle connections, and reports the cost of opening one and, with --pid, the memory per
+/// connection.
 ///
-/// The limit of open files is raised as far as the system lets it; on loopback, every 5,000 connections come from a source
-/// address of their own (127.0.0.2, ...), so that ports don't run out.
+/// Raises the open-file limit as far as the system allows. On loopback, every 5,000 connections use
+/// a different source address (127.0.0.2, ...) to avoid port exhaustion.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench idle --connections 10000 --pid $(pidof mosquitto)
@@ -32,16 +33,16 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(10);
 pub struct IdleArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// How many connections.
+    /// Number of connections.
     #[arg(long, short = 'n', default_value_t = 10_000)]
     connections: usize,
-    /// Connections that are being opened at a time.
+    /// Concurrent connection attempts.
     #[arg(long, default_value_t = 64)]
     opening: usize,
-    /// Connections opened each second at most; default: as many as possible.
+    /// Maximum new connections per second; default: unlimited.
     #[arg(long)]
     per_second: Option<f64>,
-    /// Seconds for which they are then held, with a PINGREQ every two minutes.
+    /// Seconds to hold the connections open, with a PINGREQ every two minutes.
     #[arg(long, default_value_t = 0)]
     hold: u64,
     #[command(flatten)]
@@ -72,7 +73,7 @@ pub struct Settings {
     pub target: Target,
     /// Its process id, when it runs on this machine.
     pub pid: Option<u32>,
-    /// How many connections.
+    /// Number of connections.
     pub connections: usize,
     /// Connections that are being opened at a time, at least 1.
     pub opening: usize,
@@ -149,8 +150,8 @@ async fn open(settings: &Settings, began: Instant) -> Result<Vec<Connection>> {
     while let Some(opened) = opening.next().await {
         let (connection, _) = opened.with_context(|| {
             format!(
-                "{} connections were open: the broker's limits of connections, of connections a second and of open \
-                 files, or --per-second, may need a change",
+                "failed with {} connections open: check --per-second and the broker's limits on \
+                 connections, connection rate and open files",
                 connections.len()
             )
         })?;
@@ -208,7 +209,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} connections opened in {:.1} s, {:.0} each second",
+            "{} connections opened in {:.1} s, {:.0} per second",
             self.connections, self.seconds, self.opened_per_second
         )?;
         if let Some(micros) = self.cpu_micros_per_connection {

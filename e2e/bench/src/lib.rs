@@ -1,4 +1,4 @@
-//! A load generator for MQTT brokers that costs little beside them, and the comparison of this broker with Mosquitto.
+//! A low-overhead MQTT load generator, and benchmarks that compare Dunlin with Mosquitto.
 #![expect(clippy::print_stdout, reason = "reports go to standard output")]
 
 pub mod at_rest;

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Drives an MQTT broker and reports what it does and what it costs.
+/// Benchmarks an MQTT broker's performance and resource usage.
 ///
-/// CPU time per message holds steady on a machine that others share, where messages per second don't: give --pid, and compare
-/// ratios of two brokers driven in turn.
+/// On a shared machine, CPU time per message is stable but throughput is not. Pass --pid, and
+/// compare the ratios from alternating runs against two brokers.
 #[derive(Parser)]
 #[command(version)]
 struct Args {

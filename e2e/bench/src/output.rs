@@ -1,4 +1,4 @@
-//! Reports on standard output, for people or for programs.
+//! Prints reports to standard output, as text or JSON.
 
 use std::fmt::Display;
 
@@ -6,20 +6,20 @@ use anyhow::Result;
 use clap::ValueEnum;
 use serde::Serialize;
 
-/// How a report is written.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object; times are in microseconds and sizes in bytes, as the names say.
+    /// One JSON object; times are in microseconds and sizes in bytes, as the keys indicate.
     Json,
 }
 
-/// How the report is written.
+/// The output format.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct OutputArgs {
-    /// How the report is written.
+    /// The output format.
     #[arg(long, short = 'o', value_enum, default_value = "text")]
     pub output: Format,
 }

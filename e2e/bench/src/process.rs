@@ -1,4 +1,4 @@
-//! What a local process has used, from /proc (Linux only), and this process's own limit of open files.
+//! Process resource usage from /proc (Linux only), and this process's open-file limit.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ pub fn usage(pid: u32) -> Result<Usage> {
     let read = |file: &str| {
         let path = format!("/proc/{pid}/{file}");
         std::fs::read_to_string(&path)
-            .with_context(|| format!("read {path}: --pid names a running process of this machine"))
+            .with_context(|| format!("cannot read {path}: --pid must be a running local process"))
     };
     let cpu = cpu_time(&read("stat")?)?;
     let kibibytes = resident_kibibytes(&read("status")?).context("/proc/PID/status: no VmRSS")?;
@@ -40,14 +40,18 @@ pub fn usage(pid: u32) -> Result<Usage> {
 
 /// The bytes that process `pid` has sent to disks so far.
 pub(crate) fn written_bytes(pid: u32) -> Result<u64> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/io")).context("read /proc/PID/io")?;
+    let text =
+        std::fs::read_to_string(format!("/proc/{pid}/io")).context("cannot read /proc/PID/io")?;
     let bytes = text.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
     bytes.context("/proc/PID/io: no write_bytes")
 }
 
 /// The CPU time that the calling thread has used so far.
 pub(crate) fn thread_cpu() -> Result<Duration> {
-    cpu_time(&std::fs::read_to_string("/proc/thread-self/stat").context("read /proc/thread-self")?)
+    cpu_time(
+        &std::fs::read_to_string("/proc/thread-self/stat")
+            .context("cannot read /proc/thread-self")?,
+    )
 }
 
 fn cpu_time(stat: &str) -> Result<Duration> {
@@ -85,13 +89,13 @@ pub async fn settled(pid: u32, within: Duration) -> Result<Usage> {
     }
 }
 
-/// The folder with the other programs: the given one, or this program's own.
+/// The directory with the other binaries: `given`, or this binary's directory.
 pub(crate) fn binaries(given: Option<&Path>) -> Result<PathBuf> {
     if let Some(folder) = given {
         return Ok(folder.to_owned());
     }
-    let own = std::env::current_exe().context("find this program")?;
-    Ok(own.parent().context("find this program's folder")?.to_owned())
+    let own = std::env::current_exe().context("cannot locate this binary")?;
+    Ok(own.parent().context("cannot locate this binary's directory")?.to_owned())
 }
 
 /// A runtime of one thread.
@@ -99,7 +103,10 @@ pub(crate) fn binaries(given: Option<&Path>) -> Result<PathBuf> {
 /// # Errors
 /// The system gives it no event queue.
 pub(crate) fn runtime() -> Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().context("start a runtime")
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("cannot start a runtime")
 }
 
 /// Sees to it that this process may open as many connections.
@@ -122,7 +129,7 @@ pub fn raise_open_files(wanted: u64) -> u64 {
     if current >= wanted {
         return current;
     }
-    // Root may go above the hard limit; whoever may not goes up to it.
+    // Root may exceed the hard limit; other users raise the soft limit up to it.
     let hard = limits.maximum.unwrap_or(u64::MAX);
     for limit in [wanted, wanted.min(hard)] {
         let limits = Rlimit { current: Some(limit), maximum: Some(limit.max(hard)) };

@@ -1,4 +1,4 @@
-//! The figures of revocation: the time until a connection is closed, and the memory of a long list.
+//! `mqtt-bench revocation`: the time to disconnect a revoked client, and a long list's memory use.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -24,24 +24,25 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// Entries of one request that fills the list.
 const FILL: usize = 10_000;
 
-/// Measures the time from a revocation to the end of its connection, with an empty and a long list.
+/// Measures the time from revocation to disconnection, with an empty and a long revocation list.
 ///
-/// It starts three brokers on loopback. Each revocation goes to one broker, and its client is on the next.
+/// Starts three brokers on loopback. Each revocation is sent to one broker while its client is
+/// connected to the next.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RevocationArgs {
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// Entries of the long list.
+    /// Entries in the long revocation list.
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u32).range(1..=900_000))]
     entries: u32,
     /// Other connections with client certificates, which the brokers check at each change.
     #[arg(long, default_value_t = 6_000)]
     connections: usize,
-    /// Revocations that are timed for each row.
+    /// Timed revocations per row.
     #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Fail if the 99th percentile is above so many seconds.
+    /// Fail if the 99th percentile exceeds this many seconds.
     #[arg(long, value_name = "SECONDS")]
     closed_max: Option<f64>,
 }
@@ -54,9 +55,9 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
     let wanted = args.connections as u64 + 1_024;
     ensure!(
         raise_open_files(wanted) >= wanted,
-        "too few open files are allowed: lower --connections"
+        "the open-file limit is too low: lower --connections"
     );
-    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let brokers = Brokers::start_with_client_certificates(&ClusterSettings {
         program: binaries(args.binaries.as_deref())?.join("mqtt-broker"),
         folder: folder.path().to_owned(),
@@ -66,7 +67,7 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
     for node in &brokers.nodes {
         until("the feature level is raised", || {
             let level = node.admin.status(ANSWERS_WITHIN)?.cluster_feature_level;
-            ensure!(level >= REVOCATION_LEVEL, "it is {level}");
+            ensure!(level >= REVOCATION_LEVEL, "the level is {level}");
             Ok(())
         })?;
     }
@@ -88,7 +89,7 @@ impl Rig<'_> {
             "From a revocation to DISCONNECT 0x98: {BROKERS} brokers, {} connections with certificates",
             args.connections
         );
-        let columns = ["entries before", "revoking them", "p50", "p99", "memory of a broker"];
+        let columns = ["existing entries", "time to add", "p50", "p99", "memory per broker"];
         print_head(&title, &columns);
         for entries in [0, args.entries] {
             let started = Instant::now();

@@ -1,4 +1,4 @@
-//! What the first bytes of a payload say: when it was sent, by whom, and as the how-manieth. Pure.
+//! The header of a benchmark payload: send time, publisher and sequence number. Pure.
 
 /// The first bytes of every payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

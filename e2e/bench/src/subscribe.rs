@@ -1,4 +1,4 @@
-//! Many subscriptions: what adding one costs and holds, and what a message costs with all of them there.
+//! `mqtt-bench subscribe`: CPU time and memory per subscription, and the effect on message cost.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -23,9 +23,11 @@ const SETTLES_WITHIN: Duration = Duration::from_secs(20);
 /// Longest filter: its length has two bytes.
 const FILTER_BYTES_MAX: usize = 65_535;
 
-/// Adds many different subscriptions, reports what one costs, and then what a message costs with all of them there.
+/// Adds many distinct subscriptions, and reports the cost per subscription and the effect on
+/// message cost.
 ///
-/// The message's cost is that of 10 publishers to 10 subscribers, before and with the subscriptions, none of which matches.
+/// Message cost is measured with 10 publishers and 10 subscribers, before and after adding the
+/// subscriptions, none of which matches.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench subscribe --filters 1000000 --pid $(pidof mosquitto)
@@ -33,19 +35,20 @@ const FILTER_BYTES_MAX: usize = 65_535;
 pub struct SubscribeArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// How many Topic Filters, all of them different.
+    /// Number of distinct topic filters.
     #[arg(long, short = 'n', default_value_t = 100_000)]
     filters: usize,
-    /// Connections that share the filters out; default: one for each 1,000, a limit that brokers have.
+    /// Connections to spread the filters over; default: one per 1,000 filters, to stay within
+    /// broker limits.
     #[arg(long)]
     connections: Option<usize>,
-    /// The filters; {n} stands for a number.
+    /// The filter template; {n} is replaced by a number.
     #[arg(long, default_value = "bench/filters/{n}/+")]
     filter: String,
     /// QoS of the subscriptions.
     #[arg(long, short = 'q', default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=2))]
     qos: u8,
-    /// Seconds of load before and after; 0 leaves it out.
+    /// Seconds of load before and after; 0 skips the load.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
     #[command(flatten)]
@@ -216,11 +219,11 @@ pub(crate) async fn subscribe_one(
             .receive()
             .await
             .and_then(|frame| frame.suback())
-            .with_context(|| format!("subscribe to {} and the following", filters[0]))?;
+            .with_context(|| format!("cannot subscribe to the batch from {}", filters[0]))?;
         if let Some(code) = codes.iter().find(|code| code.is_error()).map(ReasonCode::as_u8) {
             anyhow::bail!(
-                "the broker refused one of {} to {} with code {code:#04x}: may this user subscribe to it, and does \
-                 the broker allow so many of one connection (--connections)?",
+                "the broker rejected a filter between {} and {} with code {code:#04x}: check this \
+                 user's ACLs and the subscription limit per connection (--connections)",
                 filters[0],
                 filters[filters.len() - 1]
             );
@@ -234,7 +237,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} subscriptions of {} connections in {:.1} s, {:.0} each second",
+            "{} subscriptions on {} connections in {:.1} s, {:.0} per second",
             self.filters, self.connections, self.seconds, self.subscriptions_per_second
         )?;
         if let Some(micros) = self.cpu_micros_per_subscription {
@@ -243,7 +246,7 @@ impl fmt::Display for Report {
         if let Some(bytes) = self.bytes_per_subscription {
             write!(f, "\n  memory        {bytes:.0} bytes per subscription")?;
         }
-        for (when, load) in [("before", &self.load_before), ("with them", &self.load_after)] {
+        for (when, load) in [("before", &self.load_before), ("after", &self.load_after)] {
             if let Some(load) = load {
                 write!(f, "\n{when}: {load}")?;
             }

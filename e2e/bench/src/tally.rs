@@ -1,4 +1,4 @@
-//! What the subscribers of one thread counted, and how long the messages took. Pure.
+//! Message counts and latencies of one thread's subscribers. Pure.
 
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
@@ -31,7 +31,7 @@ impl Tally {
     /// Never: the histogram's bounds are constants.
     pub fn new() -> Result<Self> {
         let latencies = Histogram::new_with_bounds(1, LATENCY_NANOS_MAX, DIGITS)
-            .context("the bounds of the histogram")?;
+            .context("invalid histogram bounds")?;
         Ok(Self { latencies, duplicates: 0, foreign: 0, lost: 0, skipped: 0 })
     }
 

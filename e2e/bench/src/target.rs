@@ -1,4 +1,4 @@
-//! The broker that is driven: its address, TLS, the login, and the way to a connection that CONNACK has accepted.
+//! The broker under test: its address, TLS settings and credentials, and how to connect to it.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -66,7 +66,7 @@ impl Login {
     }
 }
 
-/// The broker, and who logs in.
+/// The broker's address and the client's credentials.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TargetArgs {
     /// The broker's host name or address.
@@ -75,10 +75,10 @@ pub struct TargetArgs {
     /// The broker's port; default: 1883, with --ca 8883.
     #[arg(long, short = 'p', help_heading = "Broker")]
     pub port: Option<u16>,
-    /// MQTT's version.
+    /// The MQTT protocol version.
     #[arg(long, value_enum, default_value = "3.1.1", help_heading = "Broker")]
     pub mqtt: Version,
-    /// Speak TLS, and trust the authorities in this PEM file.
+    /// Use TLS, and trust the CAs in this PEM file.
     #[arg(long, value_name = "FILE", help_heading = "Broker")]
     pub ca: Option<PathBuf>,
     /// PEM file with the client certificate's chain.
@@ -87,13 +87,13 @@ pub struct TargetArgs {
     /// PEM file with the client certificate's key.
     #[arg(long, value_name = "FILE", requires = "cert", help_heading = "Broker")]
     pub key: Option<PathBuf>,
-    /// The name that the broker's certificate must hold; default: the host.
+    /// The name to verify in the broker's certificate; default: the host.
     #[arg(long, value_name = "NAME", requires = "ca", help_heading = "Broker")]
     pub server_name: Option<String>,
-    /// The user name; all connections share it.
+    /// The username for all connections.
     #[arg(long, short = 'u', help_heading = "Broker")]
     pub username: Option<String>,
-    /// The password; better given by the environment, which other users of this machine don't see.
+    /// The password. Prefer the environment variable, which other local users can't see.
     #[arg(
         long,
         env = "MQTT_BENCH_PASSWORD",
@@ -102,7 +102,7 @@ pub struct TargetArgs {
         help_heading = "Broker"
     )]
     pub password: Option<String>,
-    /// The broker's process id, when it runs on this machine: its CPU time and memory are then reported.
+    /// The process ID of a local broker, to report its CPU time and memory.
     #[arg(long, help_heading = "Broker")]
     pub pid: Option<u32>,
 }
@@ -116,7 +116,7 @@ impl TargetArgs {
         let port = self.port.unwrap_or(if self.ca.is_some() { 8883 } else { 1883 });
         let address = (self.host.as_str(), port)
             .to_socket_addrs()
-            .with_context(|| format!("--host {} can't be resolved", self.host))?
+            .with_context(|| format!("cannot resolve --host {}", self.host))?
             .next()
             .with_context(|| format!("--host {} has no address", self.host))?;
         let tls = match &self.ca {
@@ -173,12 +173,12 @@ impl Tls {
             None => builder.with_no_client_auth(),
             Some((chain, key)) => {
                 let read = PrivateKeyDer::from_pem_file(key)
-                    .with_context(|| format!("{} holds no PEM private key", key.display()))?;
+                    .with_context(|| format!("{} contains no PEM private key", key.display()))?;
                 builder.with_client_auth_cert(certificates(chain)?, read)?
             }
         };
         let name = ServerName::try_from(name.to_owned())
-            .with_context(|| format!("{name:?} is no server name"))?;
+            .with_context(|| format!("invalid server name {name:?}"))?;
         Ok(Self { connector: TlsConnector::from(Arc::new(config)), name })
     }
 
@@ -198,7 +198,7 @@ impl Tls {
 }
 
 fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let what = || format!("{} holds no PEM certificates", file.display());
+    let what = || format!("{} contains no PEM certificates", file.display());
     let found = CertificateDer::pem_file_iter(file)
         .and_then(Iterator::collect::<Result<Vec<_>, _>>)
         .with_context(what)?;
@@ -221,7 +221,8 @@ impl Target {
         let Ok(opened) = tokio::time::timeout(CONNECT_WITHIN, connecting).await else {
             bail!("no CONNACK within {CONNECT_WITHIN:?}");
         };
-        opened.with_context(|| format!("connect {} to {}", options.client_id(), self.address))
+        opened
+            .with_context(|| format!("cannot connect {} to {}", options.client_id(), self.address))
     }
 
     /// Adds the target's login, if it has one.

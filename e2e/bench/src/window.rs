@@ -1,5 +1,5 @@
-//! The messages of one publisher that are on their way: a message is done when all its receivers have it, so nothing piles up in
-//! the broker and nothing is dropped. Pure.
+//! A publisher's in-flight window. A message completes when all its subscribers have received it,
+//! so the broker builds no backlog and drops nothing. Pure.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -82,7 +82,7 @@ impl Window {
     /// time when it was due, so that waiting for a slow broker counts as latency.
     #[inline]
     pub fn send(&mut self, now: u64) -> (u64, u64) {
-        debug_assert!(self.in_flight() < self.size, "the caller asks for room first");
+        debug_assert!(self.in_flight() < self.size, "the window is full");
         let sequence = self.sent;
         self.sent += 1;
         let at = self.slot(sequence);

@@ -1,4 +1,4 @@
-//! A publisher's window.
+//! Tests of the in-flight window.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! The generator end to end, against a broker of a hundred lines that copies packets and can be made to misbehave.
+//! End-to-end tests of the load generator, against a mock broker that can inject faults.
 
 use std::time::{Duration, Instant};
 

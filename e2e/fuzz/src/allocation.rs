@@ -1,4 +1,4 @@
-//! How much memory a target takes: an allocator that counts.
+//! A counting allocator that measures a fuzz target's memory use.
 
 #![expect(unsafe_code, reason = "an allocator is unsafe to be")]
 

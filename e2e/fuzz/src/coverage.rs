@@ -1,4 +1,4 @@
-//! Which code an execution reached: one counter for each edge, put there by the compiler.
+//! Code coverage of an execution, from one compiler-inserted counter per edge.
 //!
 //! `make fuzz` compiles with LLVM's sancov pass and inline 8-bit counters. Each object file then
 //! calls `__sanitizer_cov_8bit_counters_init` with the bounds of the binary's counters before

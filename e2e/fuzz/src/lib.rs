@@ -1,10 +1,9 @@
-//! Fuzz targets of the broker's pure crates, and a coverage-guided runner for stable Rust.
+//! Fuzz targets for the broker's pure crates, and a coverage-guided runner for stable Rust.
 //!
-//! A target is a function from bytes to a panic or none: it states properties, so that an answer
-//! that is wrong counts as much as one that never comes. The runner changes inputs of a corpus,
-//! keeps those that reach code that no other one has reached, and writes the first one that fails to
-//! a file. `make fuzz` builds it with the compiler's coverage pass; without that (as in
-//! `cargo test`) it changes the corpus blindly.
+//! A target takes bytes and asserts properties, so it detects wrong results as well as crashes and
+//! hangs. The runner mutates corpus inputs, keeps those that add coverage, and writes the first
+//! failing input to a file. `make fuzz` builds it with coverage instrumentation; without that (as
+//! in `cargo test`) mutation is unguided.
 
 pub mod allocation;
 mod coverage;

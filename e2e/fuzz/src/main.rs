@@ -22,23 +22,23 @@ struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Names the targets, one a line.
+    /// Lists the fuzz targets, one per line.
     List,
-    /// Tries inputs until the time is over or one fails; then it ends with 1.
+    /// Fuzzes a target until the time limit. Exits with status 1 if an input fails.
     Run {
         /// The target.
         target: String,
-        /// How long.
+        /// Time limit in seconds.
         #[arg(long, default_value_t = 60)]
         seconds: u64,
-        /// What the random choices derive from.
+        /// The random seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Folder for the input that fails.
+        /// Directory for the failing input.
         #[arg(long, default_value = "fuzz-failures")]
         folder: PathBuf,
     },
-    /// Tries one input, as `run` has written it.
+    /// Replays an input that `run` saved.
     Replay {
         /// The target.
         target: String,

@@ -1,4 +1,4 @@
-//! Changes to an input, small and large. Pure.
+//! Input mutations. Pure.
 
 use crate::random::Random;
 

@@ -1,4 +1,4 @@
-//! Pseudo-random numbers that a seed repeats. Pure.
+//! A seeded pseudo-random number generator. Pure.
 
 /// xorshift64*. Source: Vigna, "An experimental exploration of Marsaglia's xorshift generators".
 #[derive(Debug, Clone)]

@@ -1,5 +1,5 @@
-//! The loop: choose an input, change it, try it, keep it if it reached something new. IO: it writes
-//! the input under trial to a file, so that one that ends the process or never ends is known.
+//! The fuzzing loop: select an input, mutate it, run it, and keep it if it adds coverage. IO: it
+//! writes the current input to a file, so that a crash or hang can be reproduced.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;

@@ -1,4 +1,4 @@
-//! Makes an input that fails shorter. Pure, but for the target.
+//! Minimises a failing input. Pure, except for the target.
 
 /// Tries after which it is short enough.
 const TRIES_MAX: usize = 2_000;

@@ -1,4 +1,4 @@
-//! The targets hold for their own corpus, and the runner finds what is there to be found.
+//! Tests that each target passes its seed corpus, and that the runner finds planted bugs.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 

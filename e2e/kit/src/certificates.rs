@@ -1,4 +1,4 @@
-//! A CA in memory, and clients that trust one.
+//! An in-memory CA, and TLS clients that trust a given CA.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -3,13 +3,13 @@
 //! | Shorthand | Meaning |
 //! |---|---|
 //! | `'text'` | Its pointer and its length. `\27` is the byte 0x27. |
-//! | `'{TOPIC} at {QOS}'` | The same, with the present value of each field or number. |
+//! | `'{TOPIC} at {QOS}'` | The same, with the current value of each field or number. |
 //! | `TOPIC`, `QOS`, `PASS`, `NONE`, `ERROR` | The i32 of a field, a number, a verdict or a result. |
 //! | `7`, `0x97`, `7L` | An i32, or with `L` an i64. |
 //! | `(call $log 1 'text')` | Each of the [`IMPORTS`] has its own name. |
 //! | `(call $get FIELD)` | The pointer and the length of a copy. An absent field is empty. |
 //! | `(call $is FIELD 'text')` | Whether the field is this text. |
-//! | `(call $same 'a' 'b')`, `(call $join 'a' 'b')` | Whether two texts are equal; both as one. |
+//! | `(call $same 'a' 'b')`, `(call $join 'a' 'b')` | Whether two texts are equal; their concatenation. |
 //! | `(call $decimal 7L)` | A number as text. |
 //! | `(call $result (call $secret 'name'))` | A service's result, or why it has failed. |
 //!

@@ -1,4 +1,4 @@
-//! A blocking client of HTTP/1.1. Tests choose the connection and see the answer as it came.
+//! A blocking HTTP/1.1 client. Tests supply the connection and get the unmodified response.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};

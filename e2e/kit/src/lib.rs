@@ -1,6 +1,6 @@
-//! What all tests and benchmarks share: waiting, processes, certificates, HTTP, optional programs,
-//! ports that no other test has, stored data, small extensions, the checker of streams, and the
-//! reference authoriser. IO.
+//! Shared helpers for tests and benchmarks: polling, processes, certificates, HTTP, optional tools,
+//! port allocation, release fixtures, small extensions, the stream checker, and the reference
+//! authoriser. IO.
 
 pub mod authorisation;
 pub mod certificates;

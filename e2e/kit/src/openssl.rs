@@ -1,4 +1,4 @@
-//! Certificates, revocation lists and OCSP responses of the `openssl` program.
+//! Generates certificates, CRLs and OCSP responses with the `openssl` tool.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,7 +33,7 @@ END
 openssl req -new -x509 $KEY -days 60 -keyout ca.key -out ca.crt -subj /CN=Works
 "#;
 
-/// What the lines of a test may call in the folder of `Works`.
+/// Shell functions that test scripts can call in the directory of the CA `Works`.
 const WORDS: &str = r#"
 KEY="-nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256"
 issue() { # NAME [EXTENSION...]
@@ -65,7 +65,7 @@ issue() { # NAME [OPTIONS]: a certificate of version 1, unless there are extensi
 with() { printf '%s\\n' \"$@\" > extensions; echo extensions; }
 ";
 
-/// A folder in which a shell runs `openssl`.
+/// A directory in which a shell runs `openssl`.
 pub struct Openssl {
     folder: PathBuf,
     /// Functions of the shell that all lines may call.
@@ -74,7 +74,7 @@ pub struct Openssl {
 }
 
 impl Openssl {
-    /// An empty folder, whose lines may call these functions.
+    /// An empty directory whose scripts can call these shell functions.
     pub fn with_words(words: &'static str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         Self { folder: folder.path().to_owned(), words, _temporary: Some(folder) }
@@ -93,7 +93,7 @@ impl Openssl {
         Self::with_words("").with_authority(lines)
     }
 
-    /// The same in this folder.
+    /// The same in this directory.
     pub fn as_for_mosquitto_in(folder: &Path, lines: &str) -> Option<Self> {
         Self { folder: folder.to_owned(), words: "", _temporary: None }.with_authority(lines)
     }
@@ -127,7 +127,7 @@ impl Openssl {
         }
     }
 
-    /// The folder.
+    /// The directory.
     pub fn folder(&self) -> &Path {
         &self.folder
     }

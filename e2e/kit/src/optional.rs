@@ -1,4 +1,4 @@
-//! Tests that need what not every machine has. Such a test returns early, and says what it needs.
+//! Skips tests whose prerequisites are missing. Such a test returns early and reports them.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -101,7 +101,7 @@ pub fn has_rust_for_wasm() -> bool {
     or_left_out(folder, "rustup target add wasm32-unknown-unknown").is_some()
 }
 
-/// A file or folder that `make test-tools` has fetched. Without it, the test is [`left_out`].
+/// A file or directory that `make test-tools` has fetched. Without it, the test is [`left_out`].
 #[must_use]
 pub fn tool(name: &str) -> Option<PathBuf> {
     let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);

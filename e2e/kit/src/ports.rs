@@ -1,8 +1,8 @@
-//! Ports for servers that bind later, or again after a restart.
+//! Reserves ports for servers that bind later, or bind again after a restart.
 //!
-//! They lie below those that the system hands out, so no socket gets one by chance. A process
-//! claims a block of them by holding a UDP socket on its first number until it ends, so test
-//! programs that run side by side never share one.
+//! The ports are below the ephemeral range, so no socket gets one by chance. A process reserves a
+//! block by binding a UDP socket to its first port until it exits, so concurrent test binaries
+//! never share a port.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;

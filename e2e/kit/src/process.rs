@@ -1,4 +1,4 @@
-//! Programs that run beside a test or a benchmark, and end with it.
+//! Child processes that stop when their test or benchmark ends.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};

@@ -1,7 +1,7 @@
-//! The readers of streams in the simulation and in the chaos run, and the checker of what they see. Pure.
+//! Stream reader models and their checker, shared by the simulation and the chaos test. Pure.
 //!
-//! Two streams keep the same topics from the first message on, so a message has one identifier in
-//! both. [`WHOLE`] loses nothing, and so shows exactly what a reader of [`SHORT`] has missed.
+//! Two streams store the same topics from the first message on, so a message has the same ID in
+//! both. [`WHOLE`] discards nothing, and so shows exactly what a reader of [`SHORT`] has missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What released versions have stored: the archives in `e2e/stored`.
+//! Fixtures written by released versions: the archives in `e2e/stored`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +13,7 @@ fn tar(arguments: &[&str], archive: &Path, folder: &Path) {
     assert!(tar.status().is_ok_and(|status| status.success()), "{tar:?} failed");
 }
 
-/// Unpacks `e2e/stored/NAME.tar.gz` into a folder.
+/// Unpacks `e2e/stored/NAME.tar.gz` into a directory.
 ///
 /// # Panics
 /// There is no such archive.
@@ -21,7 +21,7 @@ pub fn unpack(name: &str, folder: &Path) {
     tar(&["-x", "--no-same-owner"], &archive(name), folder);
 }
 
-/// Packs a folder as `e2e/stored/VERSION-KIND.tar.gz`, if `DUNLIN_STORE_AS` names a version.
+/// Packs a directory as `e2e/stored/VERSION-KIND.tar.gz`, if `DUNLIN_STORE_AS` names a version.
 ///
 /// # Panics
 /// The archive can't be written.

@@ -1,4 +1,4 @@
-//! Waiting for something: a probe is repeated until it finds it, or until a deadline.
+//! Polls a condition until it holds or a deadline passes.
 
 use std::time::Duration;
 

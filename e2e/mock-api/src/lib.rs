@@ -1,7 +1,8 @@
-//! A Kubernetes API server in memory, behind `kube::Client`: enough of it to run whole controllers in milliseconds. What it
-//! keeps to: resourceVersion and generation, 404 and 409, status as a subresource, server-side apply per field manager (lists
-//! as a whole), merge and JSON patches, finalizers and deletionTimestamp, garbage collection by owner, list and watch with
-//! label selectors. What it doesn't: schemas, defaults, admission, RBAC; those are tested against a real API server.
+//! An in-memory Kubernetes API server behind `kube::Client`, for running whole controllers in
+//! milliseconds. It implements resourceVersion and generation, 404 and 409, the status subresource,
+//! server-side apply per field manager (with atomic lists), merge and JSON patches, finalizers and
+//! deletionTimestamp, garbage collection by owner, and list and watch with label selectors.
+//! Schemas, defaults, admission and RBAC are tested against a real API server instead.
 
 mod patch;
 mod store;

@@ -1,4 +1,4 @@
-//! Patches of JSON objects.
+//! Applies patches to JSON objects.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The objects and the rules by which they change.
+//! The mock API server's object store and update semantics.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! PostgreSQL and MariaDB.
+//! PostgreSQL and MariaDB test servers.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use crate::{DATABASE, PASSWORD, USER};
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
 
-/// PostgreSQL with an empty [`DATABASE`] that [`USER`] may use. Its socket is in its folder.
+/// PostgreSQL with an empty [`DATABASE`] for [`USER`]. Its directory contains its socket.
 pub struct Postgres {
     /// The process.
     pub server: Server,
@@ -80,7 +80,7 @@ impl Postgres {
     }
 }
 
-/// MariaDB with an empty [`DATABASE`] that [`USER`] may use. Its socket is `socket` in its folder.
+/// MariaDB with an empty [`DATABASE`] for [`USER`]. Its socket is `socket` in its directory.
 pub struct MariaDb {
     /// The process.
     pub server: Server,

@@ -1,5 +1,5 @@
-//! Real databases, directories and login services on loopback, for tests and benchmarks,
-//! the certificates of a cluster of brokers, and summaries of Kubernetes objects.
+//! Real databases, LDAP servers and identity providers on loopback, for tests and benchmarks. Also
+//! broker cluster certificates and summaries of Kubernetes objects.
 //!
 //! Every function blocks, and panics if its server fails.
 

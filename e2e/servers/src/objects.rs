@@ -1,4 +1,4 @@
-//! Summaries of Kubernetes objects, for the message of a failed wait.
+//! Summaries of Kubernetes objects for timeout messages.
 
 use serde_json::Value;
 

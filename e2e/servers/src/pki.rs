@@ -32,10 +32,10 @@ pub fn tls_paths(server_certificate: PathBuf, server_key: PathBuf) -> TlsPaths {
     }
 }
 
-/// An authority, and a folder with the files of brokers.
+/// A CA, and a directory with the brokers' certificate files.
 #[derive(Clone)]
 pub struct Pki {
-    /// The folder. Its `ca.crt` is the root.
+    /// The directory. Its `ca.crt` is the root.
     pub folder: PathBuf,
     /// The authority.
     pub authority: Authority,
@@ -63,7 +63,7 @@ impl Pki {
         Self { folder: folder.to_owned(), authority, hosts, lifetime }.with_files(brokers)
     }
 
-    /// The files of no broker yet, in another folder, of the same authority.
+    /// The same CA in another directory, without any broker files yet.
     pub fn same_authority(&self, folder: &Path) -> Self {
         Self { folder: folder.to_owned(), ..self.clone() }.with_files(0)
     }

@@ -1,4 +1,4 @@
-//! A TCP link that a test can cut.
+//! A TCP proxy whose connections a test can cut.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};

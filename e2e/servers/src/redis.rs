@@ -1,4 +1,4 @@
-//! Redis: alone, under a Sentinel, and as a cluster.
+//! Redis test servers: stand-alone, Sentinel and Cluster.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A server's process, with its own folder, ports and certificate.
+//! A server's process, with its own directory, ports and certificate.
 
 use std::fs::{self};
 use std::io::{Seek as _, Write as _};
@@ -16,7 +16,7 @@ use test_kit::{Process, free_port, within};
 
 const START_MAX: Duration = Duration::from_secs(120);
 
-/// A running server. Dropping it stops the process and removes the folder.
+/// A running server. Dropping it stops the process and removes the directory.
 pub struct Server {
     pub(crate) site: Site,
     command: Command,
@@ -26,7 +26,7 @@ pub struct Server {
     child: Option<Process>,
 }
 
-/// Two free ports, and a folder with `ca.pem`, `cert.pem` and `key.pem` for 127.0.0.1.
+/// Two free ports, and a directory with `ca.pem`, `cert.pem` and `key.pem` for 127.0.0.1.
 pub(crate) struct Site {
     pub(crate) folder: TempDir,
     pub(crate) port: u16,
@@ -55,7 +55,7 @@ impl Site {
         fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o600)).expect("own file");
     }
 
-    /// A command that runs in the folder. Spaces separate the arguments, and `@` is the folder.
+    /// A command that runs in the directory, written as `@`. Spaces separate the arguments.
     pub(crate) fn command(&self, program: impl AsRef<Path>, arguments: &str) -> Command {
         let folder = self.folder.path().to_string_lossy();
         let mut command = Command::new(program.as_ref());
@@ -84,7 +84,7 @@ impl Server {
         format!("127.0.0.1:{}", self.port())
     }
 
-    /// The folder with the server's data, `log`, `ca.pem`, `cert.pem` and `key.pem`.
+    /// The directory with the server's data, `log`, `ca.pem`, `cert.pem` and `key.pem`.
     pub fn folder(&self) -> &Path {
         self.site.folder.path()
     }

@@ -1,4 +1,4 @@
-//! OpenLDAP.
+//! An OpenLDAP test server.
 
 use broker_config::LdapSource;
 use rustix::process::Signal;

@@ -1,4 +1,4 @@
-//! A web service whose responses a test chooses.
+//! A mock HTTP server with test-defined responses.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Write as _};

@@ -1,5 +1,5 @@
-//! What an older connection has asked for, and a partition has held up, does nothing to the session of
-//! a newer one.
+//! Tests that an older connection's requests, delayed by a partition, do not affect the session of
+//! a newer connection.
 
 use std::time::Duration;
 

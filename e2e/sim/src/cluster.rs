@@ -1,4 +1,4 @@
-//! The cluster as clients, operator and faults see it: places for brokers, and who is in them.
+//! The simulated cluster: its broker slots and the node that occupies each.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};

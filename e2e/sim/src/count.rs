@@ -1,4 +1,4 @@
-//! How often what a simulation is about has happened. Pure.
+//! Counters of the situations that a simulation has exercised. Pure.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! Counts what events say. Pure.
+//! Updates the counters from simulation events. Pure.
 
 use broker_core::types::QoS;
 

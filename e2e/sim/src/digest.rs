@@ -1,4 +1,4 @@
-//! A hash over what a simulation does and no trace shows. Pure.
+//! A hash of the simulation activity that the trace omits. Pure.
 
 /// FNV-1a, 64 bits. Source: RFC 9923.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

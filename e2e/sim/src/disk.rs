@@ -1,4 +1,4 @@
-//! A node's disk: a log of which a crash leaves what was synced, one snapshot, and segments.
+//! A simulated disk: Raft log, one snapshot and segments. Only synced log entries survive a crash.
 
 use std::collections::BTreeMap;
 use std::io;

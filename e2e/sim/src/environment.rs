@@ -1,4 +1,4 @@
-//! What simulated nodes stand on in place of Tokio, TLS links, files and the system's clock.
+//! The simulated replacements for Tokio, TLS links, files and the system clock.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What happens in a simulation, as invariants, oracle and trace see it. Pure data.
+//! Simulation events, consumed by the invariants, the oracle and the trace. Pure data.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What goes wrong, by seed.
+//! Seeded fault injection.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::membership;
 use crate::node::crash;
 use crate::random::Random;
 
-/// Does harm until `until`, then mends what is broken still.
+/// Injects faults until `until`, then repairs those that remain.
 pub(crate) async fn harm(cluster: &Cluster, random: &mut Random, until: Duration) {
     if cluster.is_in_memory {
         // What is in memory is lost with it. Clients that come and go are harm enough.
@@ -74,7 +74,7 @@ fn lose_disk(cluster: &Cluster, random: &mut Random, place: usize) {
     cluster.place(place, crate::node::Host::lose_disk);
 }
 
-/// Mends directions after a while.
+/// Restores these link directions after a delay.
 fn mend_later(cluster: &Cluster, pause: Duration, directions: Vec<(NodeId, NodeId)>) {
     let network = cluster.network.clone();
     spawn(async move {

@@ -1,5 +1,5 @@
-//! Two feeds with a member on every broker. The history shows each feed as one subscriber, so the
-//! invariants of delivery hold for both, and that of order for the ordered one.
+//! Two integration queues (feeds) with a member on every broker. The history models each as a
+//! subscriber, so the delivery invariants cover both, and the order invariant the ordered one.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,7 +27,7 @@ const PREFIXES: [&str; 2] = ["t/", "late/"];
 /// How long a target takes for a batch, and the wait before another attempt.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How long the feeds may take to be in force everywhere.
+/// The time limit for the feeds to become active on every broker.
 const IN_FORCE: Duration = Duration::from_secs(30);
 
 /// The identifiers that members have seen.
@@ -37,7 +37,7 @@ struct Seen {
     qos2: BTreeMap<MessageId, u64>,
 }
 
-/// Puts the feeds in force on every broker; what is missing when the time is up.
+/// Activates the feeds on every broker. On timeout, returns the unmet condition.
 pub(crate) async fn start(cluster: &Cluster) -> Option<String> {
     spawn(follow_processes(cluster.clone()));
     let missing = within(IN_FORCE, || {

@@ -1,4 +1,4 @@
-//! All that has happened, and what was found wrong with it.
+//! The event history and the invariant violations found in it.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,14 +1,13 @@
-//! A cluster of brokers in one thread, under virtual time, a simulated network, simulated disks and
-//! seeded faults, with clients that know what was promised to them.
+//! Deterministic simulation of a broker cluster in one thread, with virtual time, a simulated
+//! network and disks, seeded faults, and clients that check the delivery guarantees.
 //!
-//! What runs is the product: its engines, its hub (claims, interest, forwarding, readiness), its
-//! consensus (proposer, replicated state, snapshots, membership) on openraft. What is simulated is
-//! below and above it: runtime, clock, links, disk, and the sockets of a worker. The product's own
-//! links, log file, worker's loop and listeners do not run here; processes and sockets are what
-//! `broker/tests` and `e2e` have.
+//! The engines, the hub (claims, interest, forwarding, readiness) and consensus on openraft
+//! (proposer, replicated state, snapshots, membership) are production code. The runtime, clock,
+//! links, disk and worker sockets are simulated. The real peer links, log file, worker loop and
+//! listeners do not run here; `broker/tests` and `e2e` cover them.
 //!
-//! [`run`] is one simulation. Its faults, delays and choices follow from the seed alone, so a failure
-//! is found again by the seed.
+//! [`run`] runs one simulation. The seed determines all faults, delays and choices, so it
+//! reproduces a failure.
 
 mod client;
 mod cluster;

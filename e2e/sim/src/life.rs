@@ -1,4 +1,4 @@
-//! Whether a simulated process runs.
+//! The run state of a simulated process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,6 +1,6 @@
-//! When all faults are over, the cluster comes to rest within a bound of virtual time: all brokers
-//! serve, all that was sent is answered, and all that was acknowledged has arrived. An answer may be a
-//! refusal; so then each broker is given one more message, which it must acknowledge.
+//! The liveness check. After the last fault, the cluster must settle in bounded virtual time: all
+//! brokers serve, every message has a response, and every acknowledged message is delivered. A
+//! response may be a rejection, so each broker must then acknowledge one more message.
 
 use std::time::Duration;
 

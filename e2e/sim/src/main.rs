@@ -22,19 +22,19 @@ struct Args {
     /// The seed, or the first of several.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many seeds are run.
+    /// Number of seeds to run.
     #[arg(long, default_value_t = 1)]
     seeds: u64,
-    /// How many are run at a time.
+    /// Number of seeds to run in parallel.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
-    /// Runs all seeds, also when one has failed.
+    /// Continues after a seed fails.
     #[arg(long)]
     keep_going: bool,
-    /// Prints everything that happens.
+    /// Prints every simulation event.
     #[arg(long)]
     trace: bool,
-    /// Prints what the brokers log, as it comes: a filter such as `broker=debug,openraft=debug`.
+    /// Prints the brokers' logs, with a filter such as `broker=debug,openraft=debug`.
     #[arg(long)]
     log: Option<String>,
 }

@@ -1,5 +1,5 @@
-//! The operator's part: founds the cluster, adds and promotes brokers, takes out those whose disk is
-//! lost. One step at a time, each derived from what the leader reports.
+//! A simulated operator: bootstraps the cluster, adds and promotes brokers, and removes those that
+//! lost their disk. It derives one step at a time from the leader's status.
 
 use std::sync::Arc;
 use std::time::Duration;

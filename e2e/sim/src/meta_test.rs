@@ -1,4 +1,4 @@
-//! The meta group in situations that only virtual time brings about exactly.
+//! Tests of the Raft group in situations that need the exact timing of virtual time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +89,7 @@ fn a_change_of_voters_that_was_left_half_done_is_finished() {
                     false => leader.meta.demote(other.id, None).await,
                 }
             };
-            // Whoever asked for the change goes as soon as it is under way.
+            // The caller drops the request as soon as the change has started.
             let mut change = Box::pin(change);
             while is_settled() {
                 tokio::select! {
@@ -133,7 +133,7 @@ async fn three_voters() -> (Cluster, Vec<Arc<Node>>) {
     (cluster, nodes)
 }
 
-/// Whether the broker in a place would know of whoever has subscribed.
+/// Whether the broker in this slot has confirmed state, and so knows of every subscriber.
 fn counts(cluster: &Cluster, place: usize) -> bool {
     let now = cluster.place(place, |place| place.clock).now();
     cluster.node(place).is_some_and(|node| node.meta.state().is_confirmed_at(now))

@@ -1,4 +1,4 @@
-//! One broker: its disk, and the processes that run on it one after the other.
+//! A simulated broker node: its disk, and the successive processes that run on it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the clients know: what was acknowledged to them, and what came. Pure.
+//! The test oracle: tracks which messages were acknowledged and which were received. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

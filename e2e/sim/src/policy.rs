@@ -1,4 +1,4 @@
-//! Who may do what, and how that changes while the cluster runs.
+//! The simulation's access policy, and its changes during a run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,7 +157,7 @@ async fn enforced(cluster: &Cluster, revision: Revision, confirmed: &[NodeId]) {
     }
 }
 
-/// Puts the policy in force.
+/// Applies the access policy.
 pub(crate) async fn establish(cluster: &Cluster) {
     let revision = sync(cluster, &records()).await;
     enforced(cluster, revision, &[]).await;

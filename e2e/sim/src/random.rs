@@ -1,4 +1,4 @@
-//! Pseudo-random numbers that a seed repeats. Pure.
+//! A seeded pseudo-random number generator. Pure.
 
 use std::time::Duration;
 

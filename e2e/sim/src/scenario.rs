@@ -1,4 +1,4 @@
-//! Who the clients are, and what they do.
+//! The simulation's clients and their workloads.
 
 use std::sync::Arc;
 

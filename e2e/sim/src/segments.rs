@@ -1,4 +1,4 @@
-//! A disk's segment files. A crash leaves what was synced, and anything at all of the rest.
+//! Simulated segment files. After a crash, synced data survives and the rest is arbitrary.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! The segment files by themselves: a crash and a full disk at every write, damage, and erasure.
+//! Tests of segment files: a crash and a full disk at every write, corruption, and erasure.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Two streams with their readers and a group. The invariant `streams` checks what they see.
+//! The stream workload: two streams, their readers and a group, checked by the `streams` invariant.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ const SHORT_BYTES: u64 = 2 << 10;
 /// More than a run writes, but so little that its chunks are small.
 const WHOLE_BYTES: u64 = 64 << 10;
 
-/// How long the streams may take to be in force, and the readers to have everything.
+/// The time limit for the streams to become active, and for the readers to catch up.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Puts the streams in force and starts the readers; what is missing when the time is up.
+/// Activates the streams and starts the readers. On timeout, returns the unmet condition.
 pub(crate) async fn start(cluster: &Cluster, seed: u64, numbers: &Numbers) -> Option<String> {
     spawn(declare(cluster.clone()));
     let without = || cluster.nodes().into_iter().find(|it| it.meta.state().streams().is_empty());

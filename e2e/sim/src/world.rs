@@ -1,4 +1,4 @@
-//! One simulation from its beginning to its end.
+//! Runs one simulation from start to finish.
 
 use std::cell::RefCell;
 use std::sync::Once;
@@ -166,8 +166,8 @@ async fn play(seed: u64, network: Network, history: &History) {
     history.end();
 }
 
-/// Founds the cluster, puts the policy in force, starts the clients; what is missing when the time
-/// is up.
+/// Bootstraps the cluster, applies the policy and starts the clients. On timeout, returns the unmet
+/// condition.
 async fn begin(
     cluster: &Cluster,
     random: &mut Random,

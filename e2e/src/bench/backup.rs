@@ -1,4 +1,4 @@
-//! Laptop mode: backup and restore of many queued messages, through a folder.
+//! Measures backup and restore of many queued messages through a directory, in local mode.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! Laptop mode: the time from start to enforced, and from the edit of a file to enforced on all three brokers.
+//! Measures the time from start-up, and from a manifest edit, until all three brokers enforce the
+//! policy, in local mode.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -85,7 +86,7 @@ async fn devices(up: &LocalUp) -> Result<(Vec<Device>, Vec<Tunnel>)> {
     Ok((devices, tunnels))
 }
 
-/// Copies the files of a folder.
+/// Copies the files of a directory.
 pub(super) fn copy(from: &Path, to: &Path) -> Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {

@@ -1,4 +1,4 @@
-//! The figures: each is measured, printed with what was counted, and never asserted.
+//! Operator benchmarks. They print their measurements and never assert on them.
 
 mod backup;
 mod edits;
@@ -9,16 +9,16 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-/// What to measure, and for how long.
+/// Options of the operator benchmarks.
 #[derive(Clone, Debug, clap::Args)]
 pub struct BenchArgs {
-    /// The folder with the release binaries mqtt-operator and mqtt-broker.
+    /// The directory with the release binaries mqtt-operator and mqtt-broker.
     #[arg(long, default_value = "target/release")]
     pub binaries: PathBuf,
     /// Only the parts whose names contain one of these words (comma-separated): start, edits, revocations, users, backup.
     #[arg(long, default_value = "")]
     pub only: String,
-    /// How many edits of a rule are timed, and how many revocations of each kind.
+    /// Number of ACL edits to time, and of revocations of each kind.
     #[arg(long, default_value_t = 100)]
     pub edits: usize,
     /// Numbers of users in the memory runs.

@@ -1,6 +1,7 @@
-//! Laptop mode: the time from the edit that shuts a user out to DISCONNECT 0x98 on all three brokers.
+//! Measures the time from an edit that revokes a user's access to DISCONNECT 0x98 on all three
+//! brokers, in local mode.
 //!
-//! A deletion includes the second that the operator waits for a missing file to come back.
+//! A deletion includes the second that the operator waits for a missing file to reappear.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! The operator with many users in laptop mode: resident memory, the time to steady after a restart, and what it then writes.
+//! Measures the operator with many users in local mode: resident memory, and the convergence time
+//! and writes after a restart.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

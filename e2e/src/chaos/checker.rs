@@ -1,4 +1,4 @@
-//! What must hold of a history. Pure. The same promises as those of `e2e/sim`, seen from outside.
+//! Checks a chaos history for the guarantees that `e2e/sim` checks, as clients observe them. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 

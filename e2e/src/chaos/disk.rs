@@ -1,4 +1,4 @@
-//! A small disk for every broker's data, which can be filled: a file system in memory. Mounting one needs root.
+//! A small in-memory file system per broker, for disk-full faults. Mounting requires root.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -47,7 +47,7 @@ impl Disks {
         Ok(disks)
     }
 
-    /// The folder for a broker's data.
+    /// The directory for a broker's data.
     pub(super) fn data(&self, node: usize) -> PathBuf {
         self.0[node].join("data")
     }

@@ -1,4 +1,4 @@
-//! Which faults come, drawn by a seed. Pure.
+//! Fault kinds and the seeded fault schedule. Pure.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,24 +10,24 @@ use super::random::Random;
 /// Brokers of the cluster.
 pub(super) const BROKERS: usize = 3;
 
-/// What goes wrong.
+/// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Kind {
-    /// `kill -9`, and a start later.
+    /// `kill -9`, followed by a restart.
     Kill,
-    /// All brokers at once.
+    /// Kills all brokers at once.
     KillAll,
     /// SIGSTOP, for longer than an election takes, and SIGCONT.
     Stop,
-    /// SIGTERM, and a start later.
+    /// SIGTERM, followed by a restart.
     Terminate,
-    /// No link to the other brokers; clients still reach it.
+    /// Partitions a broker from its peers, but not from clients.
     Isolate,
-    /// Neither brokers nor clients reach it.
+    /// Partitions a broker from both peers and clients.
     CutOff,
-    /// Two brokers don't reach each other.
+    /// Partitions two brokers from each other.
     Sever,
-    /// What one broker sends to another is lost, not what comes back.
+    /// Drops traffic between two brokers in one direction.
     OneWay,
     /// The broker's disk is full.
     DiskFull,

@@ -1,5 +1,5 @@
-//! A broker that reaches no other one is a minority: it sends its clients away, takes none, and acknowledges nothing. Pure.
-//! Source: ARCHITECTURE.md, `partition_policy` is `fence`.
+//! Checks fencing: an isolated broker must disconnect its clients, reject new ones and acknowledge
+//! nothing. Pure. Source: ARCHITECTURE.md, `partition_policy` is `fence`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What happened, in its order: to a file as a line of JSON each, and to the checker at once.
+//! The ordered event history, written as JSON lines and passed directly to the checker.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, BufWriter, Write as _};
@@ -58,11 +58,11 @@ pub(super) enum Event {
         #[serde(default)]
         marks: Vec<(String, u64)>,
     },
-    /// This version of the extension is about to be written. The first is in force before any message.
+    /// This extension version is about to be written. The first is active before any message.
     Swapping { version: u64 },
-    /// A rule or a bridge is in force. Its target gets all that is sent from now on.
+    /// A rule or a bridge is active. Its target must receive all messages sent from now on.
     Integrated { route: String, is_ordered: bool },
-    /// A message has reached the target of a rule, with its `${id}`, or the far side of a bridge.
+    /// A message reached a rule's target, with its `${id}`, or a bridge's remote broker.
     Arrived {
         route: String,
         #[serde(alias = "stream")]

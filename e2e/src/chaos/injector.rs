@@ -1,4 +1,4 @@
-//! Makes faults and ends them, in the brokers' processes, networks and disks.
+//! Injects and clears process, network and disk faults.
 
 use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt as _;

@@ -1,5 +1,5 @@
-//! Real broker processes under faults, and clients that go on whatever happens. What they saw is written down, and a checker
-//! reads it: nothing that was acknowledged is lost, nothing of QoS 2 comes twice.
+//! The chaos test: runs real broker processes and clients under faults. A checker verifies from the
+//! clients' history that no acknowledged message is lost and no QoS 2 message is duplicated.
 
 mod checker;
 mod client;
@@ -32,28 +32,29 @@ use tokio::signal::unix::{SignalKind, signal};
 
 pub use fault::Kind;
 
-/// How much goes wrong, and which brokers it hits.
+/// Options of the chaos test.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ChaosArgs {
-    /// The folder with mqtt-broker.
+    /// The directory with mqtt-broker.
     #[arg(long, default_value = "target/release", value_name = "DIR")]
     binaries: PathBuf,
-    /// How many faults.
+    /// Number of faults to inject.
     #[arg(long, default_value_t = 30)]
     faults: usize,
-    /// Draws the faults, their times, and what the clients do; by default another one each time.
+    /// Seed for the faults, their timing and client behaviour; default: different on each run.
     #[arg(long)]
     seed: Option<u64>,
     /// Only these kinds of faults (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Kind>,
-    /// No namespaces: addresses of 127.0.0.0/8, without partitions. Also where namespaces can't be made.
+    /// Use 127.0.0.0/8 addresses instead of network namespaces, without partitions. This is also
+    /// the fallback if namespaces can't be created.
     #[arg(long)]
     loopback: bool,
-    /// Keep the history and the brokers' logs where nothing was wrong, too.
+    /// Keep the history and broker logs even if the run passes.
     #[arg(long)]
     keep: bool,
-    /// Run nothing: check a history that a run has kept.
+    /// Check a saved history instead of running the test.
     #[arg(long, value_name = "FILE")]
     check: Option<PathBuf>,
 }

@@ -1,5 +1,5 @@
-//! A network of its own for every broker: a namespace each, joined by a bridge in another one, so that no rule of this machine's
-//! firewall lies between them. What a broker may not hear is dropped by nftables inside its namespace.
+//! A network namespace per broker, joined by a bridge in another namespace so that the host's
+//! firewall does not apply. Partitions are nftables rules in a broker's namespace.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -177,7 +177,7 @@ pub(super) fn remove_leftovers() -> Result<()> {
     Ok(())
 }
 
-/// Whether the process is gone that a namespace or a folder is named after.
+/// Whether the process that a namespace or a directory is named after has exited.
 pub(super) fn is_left_over(name: &str) -> bool {
     let id = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next());
     let id = id.and_then(|id| id.parse::<u32>().ok());

@@ -1,5 +1,5 @@
-//! One live connection per Client Identifier: a newer one ends the older ones, wherever they are. Pure. Spec: MQTT 5.0 section
-//! 3.1.4, [MQTT-3.1.4-3].
+//! Checks session takeover: a new connection closes older ones with its client ID, on any broker.
+//! Pure. Spec: MQTT 5.0 section 3.1.4, [MQTT-3.1.4-3].
 
 use std::collections::BTreeMap;
 

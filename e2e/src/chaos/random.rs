@@ -1,4 +1,4 @@
-//! Draws that a seed fixes. Pure.
+//! A seeded pseudo-random number generator. Pure.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One run: start, rounds of faults, healing, what was found.
+//! One chaos run: start-up, rounds of faults, recovery and the report.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const SERVES_FOR: Duration = Duration::from_secs(2);
 const LOOK_FOR: Duration = Duration::from_secs(8);
 /// Between two looks at everything.
 const LOOK: Duration = Duration::from_millis(50);
-/// Name of the history in the run's folder.
+/// Name of the history in the run's directory.
 const HISTORY: &str = "history.jsonl";
 
 /// A run under way.

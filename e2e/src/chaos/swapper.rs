@@ -1,4 +1,4 @@
-//! An extension that marks every message. Its module is swapped all the time, also during faults.
+//! Continuously replaces the module of an extension that marks every message, even during faults.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,7 +1,8 @@
-//! Two rules and a bridge that get every message, and the targets that note what arrives. Also the streams.
+//! The chaos test's integrations (two rules and a bridge), their recording targets, and its
+//! streams. The integrations receive every message.
 //!
-//! The rules post to a web service in this process. The bridge leads to a fourth broker, whose own
-//! rule posts there too. No fault hits that broker.
+//! The rules post to an HTTP server in this process. The bridge connects to a fourth broker, which
+//! is exempt from faults and whose own rule posts there too.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! While a module is swapped, each message passes each of its hooks once. Pure.
+//! Checks that each message passes each hook once while an extension module is replaced. Pure.
 
 use std::collections::BTreeSet;
 

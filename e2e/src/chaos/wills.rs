@@ -1,6 +1,6 @@
-//! The will of a device that was let in reaches a durable subscriber exactly once. Pure.
+//! Checks that an accepted device's will reaches a durable subscriber exactly once. Pure.
 //!
-//! A broker whose disk is nearly full gives no will to the log. Source: `docs/concepts/wills.md`.
+//! A broker whose disk is nearly full does not replicate wills. Source: `docs/concepts/durability.md#wills`.
 
 use std::collections::BTreeSet;
 

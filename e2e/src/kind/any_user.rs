@@ -1,4 +1,4 @@
-//! A broker under a user that its image doesn't know, as on OpenShift, in a namespace of its own.
+//! Scenario: a broker runs under an arbitrary UID, as on OpenShift, in its own namespace.
 
 use std::time::Duration;
 

@@ -180,7 +180,7 @@ fn destinations(version: &str) -> Value {
         "image": format!("ghcr.io/dunlin/s3s-fs:{version}"),
         "command": ["/usr/local/bin/s3s-fs", "--host", "0.0.0.0", "--port", "9000",
             "--access-key", "dunlin", "--secret-key", "dunlin-secret", "/data"],
-        // A bucket is a folder, and the kubelet creates the folder of a subPath.
+        // A bucket is a directory, which the kubelet creates for a subPath.
         "volumeMounts": [{"name": "data", "mountPath": "/data"},
             {"name": "data", "mountPath": "/bucket", "subPath": "backups"}],
         "readinessProbe": {"tcpSocket": {"port": 9000}, "periodSeconds": 1},

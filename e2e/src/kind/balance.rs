@@ -1,4 +1,4 @@
-//! Idle clients behind the Service, which the operator evens out. `kubectl-mqtt` must be on the PATH.
+//! Scenario: the operator rebalances idle clients behind the Service. Needs `kubectl-mqtt` on PATH.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Certificates from a real cert-manager, by its CA issuer and by ACME, in a cluster and a namespace of their own.
+//! Scenarios for a real cert-manager's CA and ACME issuers, in their own cluster and namespace.
 
 use std::time::Duration;
 

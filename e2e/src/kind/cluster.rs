@@ -1,4 +1,4 @@
-//! The cluster under test, driven by kubectl, docker and helm as a person drives it.
+//! The kind cluster under test, driven through kubectl, docker and helm.
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The console by `kubectl mqtt console` and by `spec.console`. `kubectl-mqtt` must be on the PATH.
+//! Scenarios for `kubectl mqtt console` and `spec.console`. `kubectl-mqtt` must be on the PATH.
 
 use std::process::Command;
 use std::time::Duration;

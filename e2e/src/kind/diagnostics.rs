@@ -1,4 +1,4 @@
-//! On failure: the objects, Events and logs that a person would ask for.
+//! Prints objects, Events and logs after a failure.
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Brokers that find each other by the API server, in a cluster and a namespace of their own.
+//! Scenario: peer discovery through the API server, in its own cluster and namespace.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const NAMESPACE: &str = "peers";
 /// Another name than the quickstart's: nothing of one may be taken for the other's.
 const NAME: &str = "shoal";
 /// What a broker says once the API server has answered.
-const SOURCE: &str = "the Kubernetes API server tells where brokers are";
+const SOURCE: &str = "discovered brokers through the Kubernetes API server";
 
 /// Three brokers become ready by EndpointSlices alone, and find one again that has a new address.
 /// A stream outlives that broker's death.

@@ -1,4 +1,4 @@
-//! An extension from a ConfigMap.
+//! Scenario: an extension loaded from a ConfigMap.
 
 use std::time::Duration;
 

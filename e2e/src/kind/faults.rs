@@ -1,4 +1,4 @@
-//! What a cluster must survive: a killed broker, a lost disk, a stopped node.
+//! Failure scenarios: a killed broker, a lost disk and a stopped node.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! An imported Mosquitto, in a namespace of its own.
+//! Scenario: an imported Mosquitto installation, in its own namespace.
 
 use std::time::Duration;
 

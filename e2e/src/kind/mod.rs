@@ -1,4 +1,5 @@
-//! The scenarios on a kind cluster that `e2e/kind.sh` made: each is a promise to a user, and each leaves the cluster as it found it.
+//! End-to-end scenarios on the kind cluster that `e2e/kind.sh` creates. Each tests a user-facing
+//! guarantee, and restores the cluster's state afterwards.
 
 mod any_user;
 mod backup;
@@ -35,10 +36,10 @@ use crate::scenario::Report;
 pub use cluster::Cluster;
 use upgrade::Versions;
 
-/// What the scenarios need to know.
+/// Options of the kind scenarios.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KindArgs {
-    /// The chart to install: a package or a folder.
+    /// The chart to install: a package or a directory.
     #[arg(long, default_value = "charts/mqtt-operator")]
     pub chart: String,
     /// The version to install.
@@ -47,7 +48,7 @@ pub struct KindArgs {
     /// Another version of the broker, whose image is loaded into the cluster too.
     #[arg(long)]
     pub next_version: String,
-    /// A version whose image is loaded too; its containers start and end again at once.
+    /// A version whose image is loaded too, and whose containers exit immediately.
     #[arg(long)]
     pub broken_version: String,
     /// Run only the scenarios whose names contain one of these words (comma-separated).
@@ -56,7 +57,7 @@ pub struct KindArgs {
     /// Run only the smoke scenarios, as the first tier of CI does.
     #[arg(long)]
     pub smoke: bool,
-    /// How many edits of a rule are timed.
+    /// Number of ACL edits to time.
     #[arg(long, default_value_t = 100)]
     pub edits: usize,
 }

@@ -1,5 +1,5 @@
-//! Monitoring installs itself where the CRDs are. A Prometheus in the namespace `monitoring`, if
-//! there is one, scrapes brokers and operator and loads the alerts.
+//! Scenario: monitoring resources are created when their CRDs exist. A Prometheus in the namespace
+//! `monitoring`, if present, scrapes the brokers and the operator and loads the alerts.
 
 use std::time::Duration;
 

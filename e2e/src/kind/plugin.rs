@@ -31,7 +31,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     };
     eventually("a healthy cluster", Duration::from_secs(30), is_healthy).await?;
     says("status -A", &["fleet"])?;
-    says("why mqu/pump-17", &["waits for nothing"])?;
+    says("why mqu/pump-17", &["is not waiting for anything"])?;
     says(&format!("can pump-17 publish {TOPIC}"), &["MqttAcl pumps, spec.rules[0]"])?;
 
     says(&format!("publish -u pump-17 -r {TOPIC} hello"), &["published"])?;
@@ -82,7 +82,7 @@ fn forget(cluster: &Cluster) -> Result<()> {
     says("export leaver", &["MqttUser", "hello"])?;
     says("forget leaver --audit-term 0s", &["MqttUser leaver", "retained messages: 1"])?;
     cluster.kubectl(&["wait", "--for=delete", "--timeout=60s", "secret/leaver-mqtt"])?;
-    says("forget leaver -t fleet/leaver/# --dry-run", &["nothing of"])
+    says("forget leaver -t fleet/leaver/# --dry-run", &["no data for"])
 }
 
 /// `revoke` closes a user's connection and shuts its certificate out. Its next certificate gets in.

@@ -1,4 +1,4 @@
-//! A rule applied is a rule enforced: traffic within the rights, edits, deletions, and manifests that can't be right.
+//! Access control scenarios: permitted traffic, ACL edits, deletions and invalid manifests.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Deleting the manifests leaves only the revocations and what `whenDeleted` keeps. Applying them again takes that up.
+//! Scenario: deleting the manifests leaves only revocations and the objects that `whenDeleted`
+//! retains. Reapplying the manifests reuses them.
 
 use std::time::Duration;
 

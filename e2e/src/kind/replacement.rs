@@ -1,4 +1,4 @@
-//! What a roll did, from what Kubernetes kept of it: which pod went when, and which was ready again when.
+//! Reconstructs a rolling update from Kubernetes: when each pod stopped and became ready again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A rotation of the root and all intermediates under traffic, with a restart of the operator. No
-//! client loses its connection, and a device that was never updated connects at any moment.
+//! Scenario: the root and all intermediate CAs rotate under traffic while the operator restarts. No
+//! client is disconnected, and a device that was never updated can connect throughout.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
-//! A sink, a rule and a bridge. PostgreSQL runs on this machine, and the bridge leads to the
-//! cluster's own listener, so each message becomes two rows.
+//! Scenario: a sink, a rule and a bridge. PostgreSQL runs on the host, and the bridge connects to
+//! the cluster's own listener, so each message produces two rows.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Editing `spec.replicas` adds brokers and takes them away again, under traffic.
+//! Scenario: editing `spec.replicas` scales the cluster out and in under traffic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

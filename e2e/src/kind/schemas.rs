@@ -1,4 +1,4 @@
-//! A schema from a ConfigMap.
+//! Scenario: a schema loaded from a ConfigMap.
 
 use std::time::Duration;
 

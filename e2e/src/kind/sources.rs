@@ -1,4 +1,4 @@
-//! A source of identity, dynamic security and the console, in a cluster and a namespace of their own.
+//! Scenario: an identity provider, dynamic security and the console, in a separate namespace.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The stream of `examples/stream`, before and after the death of a pod.
+//! Scenario: the stream of `examples/stream`, before and after a pod is killed.
 
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
-//! Traffic that goes on while something is done to the cluster: messages of QoS 1 and of QoS 2 from pumps to the control room
-//! through the listener's NodePort, each device connecting again whenever its connection ends, as devices in the field do. The
-//! control room's sessions outlive their connections, so all that was acknowledged to the pumps must reach it, and what is of QoS 2
-//! once.
+//! Background QoS 1 and QoS 2 traffic for disruptive scenarios, from pumps to the control room
+//! through the listener's NodePort. Each device reconnects when disconnected. The control room has
+//! persistent sessions, so it must receive every acknowledged message, and QoS 2 messages once.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -38,7 +37,7 @@ struct Seen {
     acknowledged: AtomicU64,
     received: Mutex<BTreeSet<u64>>,
     reconnects: AtomicU64,
-    /// Answers that the rules in force forbid. That a connection ends is no violation.
+    /// Responses that contradict the active ACLs. A disconnection is not a violation.
     violations: Mutex<Vec<String>>,
 }
 
@@ -117,10 +116,11 @@ impl Traffic {
         self.once.flowing(within).await
     }
 
-    /// Stops the pumps, waits for all that was acknowledged to it, and prints what was seen.
+    /// Stops the pumps, waits for all acknowledged messages, and prints a summary.
     ///
     /// # Errors
-    /// An acknowledged message did not arrive, or a device was refused what the rules in force allow.
+    /// An acknowledged message did not arrive, or a device was denied an action that the ACLs
+    /// allow.
     pub(super) async fn stop(self) -> Result<()> {
         let [_, publisher] = &self.tasks;
         publisher.abort();
@@ -154,7 +154,7 @@ impl Traffic {
     }
 }
 
-/// Connects; a broker that lets clients in before it knows their rights is a violation.
+/// Connects. It is a violation if a broker accepts clients before it has their ACLs.
 async fn connect(
     cluster: &Cluster,
     address: SocketAddr,

@@ -1,4 +1,4 @@
-//! Editing `spec.version` is the upgrade.
+//! Scenarios for rolling updates triggered by editing `spec.version`.
 
 use std::time::{Duration, Instant};
 
@@ -167,7 +167,7 @@ pub(super) async fn stop(cluster: &Cluster, from: &str, bad: &str) -> Result<()>
     )?;
     until_reason(cluster, "Upgrading", "WindowClosed").await?;
     let plan = cluster.get("mqttcluster", NAME)?["status"]["plan"].to_string();
-    ensure!(plan.matches("clients: ").count() == 3 && plan.contains(" in all"), "{plan}");
+    ensure!(plan.matches("clients: ").count() == 3 && plan.contains(" in total"), "{plan}");
     ensure!(running(cluster)? == [from; 3], "a broker was restarted outside the window");
     edit(json!({"rollout": {"maintenanceWindows": null}}))?;
     let message = until_reason(cluster, "Upgrading", "BrokerNotReady").await?;

@@ -1,5 +1,4 @@
-//! A broker that stands alone, with listeners for MQTT over TLS and over secure WebSocket, for clients
-//! that are no devices of a cluster.
+//! A stand-alone broker with TLS and secure WebSocket listeners, for third-party client tests.
 
 use anyhow::Result;
 use serde_json::json;

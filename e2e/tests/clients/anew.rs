@@ -1,4 +1,4 @@
-//! A user that is deleted and made anew has another certificate, and the one before is worth nothing.
+//! Tests that a deleted and recreated user gets a new certificate, and the old one is rejected.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! MqttBackup and `foundedFrom.backup` in laptop mode, with real brokers and a real S3 store.
+//! Tests MqttBackup and `foundedFrom.backup` in local mode, with real brokers and a real S3 store.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -22,7 +22,7 @@ use crate::rumqttc_client::Version;
 
 const WITHIN: Duration = Duration::from_secs(90);
 
-/// A folder with the quickstart's manifests, and state folders beside them.
+/// A directory with the quickstart's manifests, and state directories beside them.
 struct Site(tempfile::TempDir);
 
 fn at_a_site(test: impl AsyncFnOnce(&Site) -> Result<()>) -> Result<()> {
@@ -277,7 +277,7 @@ fn an_archive_on_a_volume_founds_a_second_cluster_beside_the_original() -> Resul
         })
         .await?;
         wait_until_ready(&up)?;
-        ensure!(up.printed().contains("copy: made 5 certificates with the existing authority"));
+        ensure!(up.printed().contains("copy: issued 5 certificates from the existing CA"));
         let at_copy = people.of_cluster(&up, "copy")?;
         ensure!(at_copy.pump(Version::V5, 0).await.is_err(), "no MqttUser, no password");
         ensure!(at_copy.control_room(Version::V5, 0).await.is_err(), "no MqttUser, no certificate");
@@ -312,7 +312,7 @@ fn a_file_brings_the_credentials_into_a_cluster_that_has_issued_its_own() -> Res
             Ok(())
         };
         ctl(&up, &["backup", "--file", &file])?;
-        refuses(&up, "backup", &file, "exists already")?;
+        refuses(&up, "backup", &file, "already exists")?;
         refuses(&up, "restore", &file, "never replaces data")?;
         drop(up);
         site.found("fleet", json!("Backup"))?;
@@ -400,7 +400,7 @@ fn encrypted_archives_are_restored_with_their_key_after_it_was_changed() -> Resu
         let up = site.up("third")?;
         says(&up, "mqc", "fleet", &["BackupAwaited"]).await?;
         let wrong = ctl(&up, &["restore", "--file", &file, "--key-file", &old_file]).err();
-        ensure!(wrong.context("it is refused")?.to_string().contains("no private key fits"));
+        ensure!(wrong.context("it is refused")?.to_string().contains("no private key matches"));
         ctl(&up, &["restore", "--file", &file, "--key-file", &new_file])?;
         wait_until_ready(&up)?;
         is_stored(&people.at(&up)?).await

@@ -1,5 +1,5 @@
-//! The commands of docs/reference/runbook.md and docs/guides/backup.md, as they stand there: a cluster is looked at, drained and backed up, and another one is founded
-//! from the backup.
+//! Runs the commands of docs/reference/runbook.md and docs/guides/backup.md verbatim: inspects,
+//! drains and backs up a cluster, then restores the backup into a new one.
 
 use std::path::Path;
 use std::time::Duration;
@@ -22,8 +22,8 @@ fn commands() -> Result<(String, Vec<String>)> {
     Ok((define.context("no admin() in docs/reference/runbook.md")?.to_owned(), uses.collect()))
 }
 
-/// Runs commands against a cluster's first broker, in a folder; what they print, one after the other.
-/// A transfer of leadership goes to the leader.
+/// Runs commands in a directory against a cluster's first broker, and returns their outputs. A
+/// leadership transfer is sent to the leader.
 fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Result<Vec<String>> {
     for (file, secret, key) in [
         ("ca.crt", "fleet-ca-bundle", "ca.crt"),
@@ -50,7 +50,8 @@ fn shell(up: &LocalUp, folder: &Path, define: &str, commands: &[String]) -> Resu
     commands.iter().map(one).collect()
 }
 
-/// Calls the first broker with the runbook's `admin`. The folder gets `ca.crt` and the admin's keys.
+/// Calls the first broker with the runbook's `admin`. The directory gets `ca.crt` and the admin's
+/// keys.
 pub(crate) fn admin(up: &LocalUp, folder: &Path, arguments: &str) -> Result<()> {
     shell(up, folder, &commands()?.0, &[format!("admin {arguments}")]).map(drop)
 }

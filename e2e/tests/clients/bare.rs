@@ -1,4 +1,5 @@
-//! The last bytes of a connection, seen without a client library between: DISCONNECT with its reason, then the end of TLS in order.
+//! Tests connection shutdown without a client library: DISCONNECT with its reason code, then a
+//! clean TLS close.
 
 use std::path::Path;
 use std::sync::PoisonError;

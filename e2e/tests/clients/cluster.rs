@@ -1,4 +1,4 @@
-//! The brokers that the checks share, and how a test starts some of its own.
+//! The shared test cluster, and helpers that start a separate one.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -20,7 +20,7 @@ pub(crate) struct Running {
     _folder: tempfile::TempDir,
 }
 
-/// The binaries stand beside the folder of the test binary.
+/// The binaries are in the parent of the test binary's directory.
 pub(crate) fn binaries() -> PathBuf {
     let test = std::env::current_exe().expect("own path");
     test.parent().and_then(Path::parent).expect("target folder").to_owned()
@@ -91,7 +91,7 @@ fn start() -> Result<Running> {
 }
 
 pub(crate) fn wait_until_ready(up: &LocalUp) -> Result<()> {
-    // The state folder appears a moment after the start.
+    // The state directory appears a moment after the start.
     test_kit::within(2 * test_kit::DEADLINE).until("all is ready", || up.wait_ready(20))
 }
 

@@ -1,4 +1,4 @@
-//! A rule edited while devices are connected binds each of them, on whichever broker it is.
+//! Tests that an ACL edit applies to connected devices on every broker.
 
 use std::path::Path;
 use std::sync::PoisonError;

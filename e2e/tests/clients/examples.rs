@@ -1,4 +1,4 @@
-//! The examples that run with one command.
+//! Runs the single-command examples.
 
 use std::process::Command;
 

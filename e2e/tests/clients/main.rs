@@ -1,6 +1,7 @@
-//! Three real brokers on loopback, started by `mqtt-operator local up` from the quickstart's manifests, driven by clients that
-//! others wrote: Paho (Python), Mosquitto's command-line clients, rumqttc; and by bare packets where the last bytes of a connection count.
-//! MQTT.js and mosquitto_rr meet a broker that stands alone, over TLS and secure WebSocket.
+//! Interoperability tests with third-party clients. Paho (Python), Mosquitto's command-line
+//! clients, rumqttc and raw packets run against three brokers on loopback, started by
+//! `mqtt-operator local up` from the quickstart's manifests. MQTT.js and mosquitto_rr run against a
+//! stand-alone broker, over TLS and secure WebSocket.
 
 mod alerts;
 mod alone;

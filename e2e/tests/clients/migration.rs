@@ -1,5 +1,5 @@
-//! Devices move from a real Mosquitto into a cluster and back. They keep their passwords, certificates,
-//! trusted authority, queues and retained values.
+//! Tests migration from a real Mosquitto to a cluster and back. Devices keep their passwords,
+//! certificates, trusted CA, queues and retained messages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 use crate::backup::wait_for_backup;
 use crate::cluster::{binaries, turn, wait_until_ready};
 
-/// Certificates from OpenSSL, passwords and rights.
+/// Creates OpenSSL certificates, passwords and ACLs.
 const SET_UP: &str = r"
 mkdir old; cd old
 openssl req -new -x509 -nodes -newkey rsa:2048 -keyout ../ca.key -out ../ca.crt -subj /O=Works/CN=Root/emailAddress=a@example.org
@@ -42,7 +42,7 @@ impl Site<'_> {
         run("bash", &["-ec", &format!("cd {folder}; PATH={}:$PATH\n{script}", binaries.display())])
     }
 
-    /// Runs Mosquitto with the configuration of a folder, at free ports of loopback. It writes
+    /// Runs Mosquitto with the configuration of a directory, at free ports of loopback. It writes
     /// `mosquitto.db` when it is dropped.
     fn start(&self, name: &str) -> Result<(Process, Ports)> {
         let ports = [(); 2].map(|()| test_kit::free_port());
@@ -77,7 +77,7 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// The pump gets these, and has no more rights than before.
+    /// Checks that the pump receives these messages, and has gained no permissions.
     fn receive(&self, ports: Ports, client: &str, words: &[&str]) -> Result<()> {
         let count = 2 * words.len();
         let more = format!(

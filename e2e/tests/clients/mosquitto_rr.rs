@@ -1,10 +1,10 @@
-//! Mosquitto's client for requests and responses.
+//! Tests request/response with `mosquitto_rr`.
 
 use e2e::program::run;
 
 use crate::alone::Alone;
 
-/// Asks over 5.0 with a Response Topic and Correlation Data; whoever hears it answers there.
+/// Sends an MQTT 5.0 request with a Response Topic and Correlation Data; a subscriber replies.
 #[test]
 fn a_request_of_mosquitto_rr_gets_its_response() {
     if !test_kit::has(&["mosquitto_rr"]) {

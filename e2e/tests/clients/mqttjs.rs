@@ -1,4 +1,4 @@
-//! MQTT.js, over TLS and secure WebSocket, in both versions.
+//! Tests MQTT.js over TLS and secure WebSocket, with MQTT 3.1.1 and 5.0.
 
 use e2e::program::run_with_input;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Users from a source of identity, and dynamic security, in a cluster of `local up`.
+//! Tests external users and dynamic security in local mode.
 
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ async fn check(up: &LocalUp) -> Result<()> {
     up.until("the token is accepted", WITHIN, async || operator(tunnel.port).await.map(drop))
         .await?;
 
-    // Logins and edits of rights go on without the Secret.
+    // Logins and ACL edits keep working without the Secret.
     std::fs::remove_file(up.manifests.join("secret.yaml"))?;
     until_reason(up, "mqttcluster", "fleet", "SecretMissing").await?;
     a_name_changes_its_owner(up, tunnel.port).await?;
@@ -82,7 +82,7 @@ async fn check(up: &LocalUp) -> Result<()> {
         Ok(())
     })
     .await?;
-    ensure!(!up.printed().contains("is restarted"), "{}", up.printed());
+    ensure!(!up.printed().contains("restarting: "), "{}", up.printed());
     a_broken_source_shows_until_it_is_removed(up, tunnel.port).await
 }
 
@@ -95,7 +95,7 @@ async fn a_broken_source_shows_until_it_is_removed(up: &LocalUp, port: u16) -> R
     up.until("the failure shows", WITHIN, async || {
         ensure!(operator(port).await.is_err());
         for text in [ctl(up, "status")?, up.printed()] {
-            ensure!(text.contains(r#"source "staff" failed on fleet-0"#), "{text}");
+            ensure!(text.contains(r#"identity provider "staff" failed on fleet-0"#), "{text}");
         }
         Ok(())
     })

@@ -1,4 +1,4 @@
-//! The manifests, the plugin and an extension module of earlier releases, with today's cluster.
+//! Tests earlier releases' manifests, plugin and extension module against the current cluster.
 
 use std::fs;
 use std::path::Path;

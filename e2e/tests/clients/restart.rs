@@ -1,4 +1,4 @@
-//! A laptop is switched off and on again, or upgraded: credentials and acknowledged messages stay.
+//! Tests that credentials and acknowledged messages survive a restart or upgrade in local mode.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The promises of MQTT between brokers, checked with rumqttc in 5.0 and 3.1.1.
+//! Checks MQTT's guarantees across brokers, with rumqttc over MQTT 5.0 and 3.1.1.
 
 use std::net::SocketAddr;
 use std::sync::PoisonError;

@@ -1,4 +1,5 @@
-//! rumqttc in both versions behind one face, driven step by step over a TLS tunnel, so that a check is written once.
+//! One interface over rumqttc's MQTT 3.1.1 and 5.0 clients, driven step by step over a TLS tunnel,
+//! so that each check is written once.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Brokers that are added and taken away while messages of QoS 2 go to and fro over them: each arrives once.
+//! Tests that QoS 2 messages arrive exactly once while brokers are added and removed.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What released versions stored opens: laptop state with its data folders, backups and archives.
-//! `e2e/stored/README.md` says how the folders were written.
+//! Tests that data from released versions still loads: local mode state, data directories, backups
+//! and archives. `e2e/stored/README.md` explains how the fixtures were created.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::restart::{is_stored, store};
 use crate::rumqttc_checks::{People, telemetry};
 use crate::rumqttc_client::Version;
 
-/// Writes the MqttCluster. Its sessions outlast the folder's years in this repository.
+/// Writes the MqttCluster, with a session expiry long enough for a permanent fixture.
 fn put_cluster(folder: &Path, founded_from: &str, level: Option<u16>) -> Result<()> {
     let mut spec = json!({"version": "0.1.0", "replicas": 3, "foundedFrom": founded_from,
         "sessions": {"expiryMax": "876000h"}});
@@ -43,8 +43,8 @@ fn restored(operator: &Path, folder: &Path, state: &str, level: Option<u16>) -> 
     Ok(up)
 }
 
-/// Has an operator write `state.backup`, `state`, and `archive.backup` if it knows archives. The
-/// state is founded from the backup, so its data folders have a snapshot and a log behind it.
+/// Has an operator write `state.backup`, `state` and, if supported, `archive.backup`. The state is
+/// restored from the backup, so its data directories have a snapshot followed by log entries.
 fn write(operator: &Path, folder: &Path, level: Option<u16>) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     quickstart(folder)?;

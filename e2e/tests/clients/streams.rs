@@ -1,5 +1,5 @@
-//! Other people's clients replay a stream, in both versions, and go on with live messages. The check of
-//! MQTT.js is among its others.
+//! Tests that third-party clients replay a stream and continue with live messages, over MQTT 3.1.1
+//! and 5.0. MQTT.js is covered by its own tests.
 
 use anyhow::Result;
 use e2e::program::{run, run_with_input};

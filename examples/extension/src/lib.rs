@@ -4,7 +4,7 @@ use dunlin_extension::{Publish, Result, Start, Verdict, broker, code, export, me
 
 export!(start, publish);
 
-/// A wrong setting fails here, so the version that runs stays.
+/// An invalid setting fails here, so the previous version stays active.
 fn start(_: &Start) -> Result {
     unit().map(drop)
 }
@@ -28,7 +28,7 @@ fn publish(message: &mut Publish) -> Result<Verdict> {
     Ok(Verdict::Pass)
 }
 
-/// The unit's name, and the factor and offset that lead to it.
+/// The unit's name, and its conversion factor and offset.
 fn unit() -> Result<(&'static str, f64, f64)> {
     match broker::setting("unit").as_deref() {
         None | Some("celsius") => Ok(("celsius", 1.0, 0.0)),

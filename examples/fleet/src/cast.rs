@@ -9,7 +9,7 @@ const SITES: [&str; 4] = ["gdansk", "leeds", "lyon", "porto"];
 const KINDS: [(&Kind, u8); 5] =
     [(&METER, 30), (&PUMP, 14), (&CHARGER, 12), (&FRIDGE, 6), (&GATEWAY, 3)];
 
-/// The devices that give the console something to explain.
+/// Misbehaving devices, which demonstrate the console's diagnostics.
 const HABITS: [(&str, Habit); 12] = [
     ("pump-gdansk-04", Habit::Flaps),
     ("charger-leeds-09", Habit::WrongPassword),
@@ -29,30 +29,30 @@ const HABITS: [(&str, Habit); 12] = [
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Habit {
     Steady,
-    /// It loses its connection every few seconds.
+    /// Loses its connection every few seconds.
     Flaps,
-    /// It connects once, so the queue of its session grows.
+    /// Connects once and stays offline, so its session queue grows.
     Leaves,
     WrongPassword,
-    /// It reports under a topic that no ACL allows.
+    /// Publishes to a topic that no ACL allows.
     WrongTopic,
-    /// Some of its readings are no numbers.
+    /// Some of its readings are not numbers.
     BrokenProbe,
     /// Its readings trigger the rule.
     TooWarm,
     /// Its voltage has the wrong unit, which the schema flags.
     Millivolts,
-    /// Some of its readings have no time, which the schema flags.
+    /// Some of its readings have no timestamp, which the schema flags.
     NoClock,
 }
 
-/// What a client does.
+/// A client's role.
 pub(crate) enum Job {
-    /// It reports below this topic, and takes commands.
+    /// Publishes readings under this topic, and receives commands.
     Device(&'static Kind, String),
-    /// It subscribes to these filters.
+    /// Subscribes to these filters.
     Reader(&'static [&'static str]),
-    /// It sends commands to these topics in turn.
+    /// Sends commands to these topics, round-robin.
     Dispatcher(Vec<String>),
 }
 
@@ -63,7 +63,7 @@ pub(crate) struct Member {
     pub(crate) job: Job,
     pub(crate) habit: Habit,
     pub(crate) has_certificate: bool,
-    /// Whether its session outlives its connection.
+    /// Whether it uses a persistent session.
     pub(crate) is_durable: bool,
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn members() -> Vec<Member> {
     services.into_iter().chain(devices).collect()
 }
 
-/// The topics of commands. Every second command goes to an absent device.
+/// The command topics. Every second command goes to an offline device.
 fn commanded(devices: &[Member]) -> Vec<String> {
     let topics = |habit| {
         let chosen = devices.iter().filter(move |it| it.is_durable && it.habit == habit);

@@ -1,4 +1,4 @@
-//! One simulated client: it connects over TLS, does its job, and connects again. IO.
+//! A simulated client: connects over TLS, performs its role, and reconnects. IO.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use crate::cast::{Habit, Job, Member};
 use crate::read;
 use crate::readings::{chance, rounded};
 
-/// Between the first connections of two clients.
+/// The delay between the initial connections of consecutive clients.
 const STAGGER: Duration = Duration::from_millis(20);
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// How long a client stays that flaps or leaves.
+/// The connection lifetime of a client that flaps or goes offline.
 const SHORT_STAY: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_SECONDS: u16 = 60;
 
@@ -34,7 +34,7 @@ type Link = Connection<TlsStream<TcpStream>>;
 
 pub(crate) struct Client {
     member: Member,
-    /// Its place in the fleet. Each attempt adds one, and so chooses the next broker.
+    /// Its index in the fleet, incremented on each attempt to select the next broker.
     number: usize,
     brokers: Arc<[String]>,
     tls: TlsConnector,
@@ -44,7 +44,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Reads the credentials that the operator has made below `secrets`.
+    /// Reads the credentials that the operator created under `secrets`.
     pub(crate) fn new(
         member: Member,
         number: usize,
@@ -73,7 +73,7 @@ impl Client {
     pub(crate) async fn run(mut self) {
         sleep(STAGGER.mul_f64(self.number as f64)).await;
         loop {
-            // The console tells why a connection failed.
+            // The console shows why a connection failed.
             if self.stay().await.is_ok() && self.member.habit == Habit::Leaves {
                 return;
             }
@@ -95,7 +95,7 @@ impl Client {
         });
         let since = Instant::now();
         let mut turn_at = since + every.mul_f64(chance(self.number));
-        // A client that leaves has a queue only if its session has the subscription.
+        // Messages are queued for an offline client only if it subscribed first.
         let mut may_leave = false;
         while !may_leave || since.elapsed() < SHORT_STAY {
             let Ok(frame) = timeout_at(turn_at, link.receive()).await else {
@@ -107,7 +107,7 @@ impl Client {
                 Packet::Publish(got) => Ack::for_publish(got.qos, got.packet_id),
                 Packet::SubAck(answer) if is_short => {
                     may_leave = answer.reason_codes.iter().all(|code| !code.is_error());
-                    ensure!(may_leave, "the subscription is refused");
+                    ensure!(may_leave, "the subscription was rejected");
                     None
                 }
                 end @ Packet::Disconnect(_) => return Err(Error::unexpected(&end).into()),
@@ -178,7 +178,7 @@ impl Client {
                     Habit::TooWarm => readings["temperature_c"] = rounded(8.0 + chance(self.turns)),
                     _ => {}
                 }
-                // The cold chain must have every reading.
+                // Cold-chain readings must not be lost.
                 let qos = if kind.name == "fridge" { QoS::AtLeastOnce } else { QoS::AtMostOnce };
                 (topic, readings, qos)
             }
@@ -186,7 +186,7 @@ impl Client {
         self.publish(link, &topic, &payload, qos)
     }
 
-    /// A state is retained.
+    /// State messages are retained.
     fn publish(&mut self, link: &mut Link, topic: &str, payload: &Value, qos: QoS) -> Result<()> {
         self.packet_id = self.packet_id.next();
         let payload = payload.to_string();

@@ -1,5 +1,5 @@
-//! The simulated devices of `make example-fleet`. `cast` says who they are, `readings` what they
-//! report, and `client` connects them.
+//! The simulated devices of `make example-fleet`. `members` defines them, `readings` generates
+//! their data, and `client` connects them.
 
 mod cast;
 mod client;
@@ -20,12 +20,12 @@ async fn main() -> Result<()> {
         ["users"] => Ok(std::io::stdout().write_all(cast::manifests().as_bytes())?),
         ["run", cluster, secrets] => run(Path::new(cluster), Path::new(secrets)).await,
         _ => {
-            bail!("write `example-fleet users`, or `example-fleet run CLUSTER.json SECRETS-FOLDER`")
+            bail!("usage: example-fleet users | example-fleet run CLUSTER.json SECRETS-DIR")
         }
     }
 }
 
-/// Runs every client until the process is ended.
+/// Runs every client until the process is stopped.
 async fn run(cluster: &Path, secrets: &Path) -> Result<()> {
     let brokers: Arc<[String]> = addresses(cluster)?.into();
     let mut clients = JoinSet::new();
@@ -39,14 +39,14 @@ async fn run(cluster: &Path, secrets: &Path) -> Result<()> {
 
 /// The brokers' addresses in the status of an MqttCluster.
 fn addresses(file: &Path) -> Result<Vec<String>> {
-    let cluster: Value = serde_json::from_slice(&read(file)?).context("read the cluster")?;
+    let cluster: Value = serde_json::from_slice(&read(file)?).context("cannot read the cluster")?;
     let endpoints = cluster["status"]["endpoints"].as_array().into_iter().flatten();
     let tls = endpoints.filter(|endpoint| endpoint["listener"] == "tls");
     let all: Vec<String> = tls.filter_map(|it| Some(it["address"].as_str()?.to_owned())).collect();
-    ensure!(!all.is_empty(), "{} names no address: wait until it is Ready", file.display());
+    ensure!(!all.is_empty(), "{} has no address: wait until it is Ready", file.display());
     Ok(all)
 }
 
 fn read(file: &Path) -> Result<Vec<u8>> {
-    std::fs::read(file).with_context(|| format!("read {}", file.display()))
+    std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))
 }

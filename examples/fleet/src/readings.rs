@@ -1,4 +1,4 @@
-//! The kinds of device, and readings that drift. Pure.
+//! Device types and their simulated readings. Pure.
 
 use std::f64::consts::TAU;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -13,7 +13,7 @@ pub(crate) struct Kind {
     pub(crate) every_seconds: u64,
     pub(crate) has_certificate: bool,
     pub(crate) is_durable: bool,
-    /// Each with its name, its mean, and how far it swings.
+    /// The name, mean and amplitude of each gauge.
     gauges: &'static [(&'static str, f64, f64)],
 }
 
@@ -60,7 +60,7 @@ pub(crate) const GATEWAY: Kind = Kind {
     ..PUMP
 };
 
-/// A number from 0 to 1 that looks random, and is the same for the same `seed`.
+/// A pseudo-random number from 0 to 1, determined by `seed`.
 pub(crate) fn chance(seed: impl Hash) -> f64 {
     let mut hasher = DefaultHasher::new();
     seed.hash(&mut hasher);
@@ -68,7 +68,7 @@ pub(crate) fn chance(seed: impl Hash) -> f64 {
 }
 
 impl Kind {
-    /// The readings of a device at a Unix time: a slow wave of its own, with some noise.
+    /// A device's readings at a Unix time: a slow, device-specific wave plus noise.
     pub(crate) fn readings(&self, device: &str, at: u64) -> Map<String, Value> {
         let gauges = self.gauges.iter().map(|(name, mean, swing)| {
             let period = 120.0 + 480.0 * chance((device, name));

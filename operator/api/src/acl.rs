@@ -1,4 +1,4 @@
-//! `MqttAcl`: rights of users and groups on topics. Pure.
+//! The `MqttAcl` resource: topic permissions for users and groups. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::reference::ClusterRef;
 use crate::schema;
 
-/// Rights of users and groups on topics.
+/// Topic permissions for users and groups.
 #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "mqtt.dunlin.io",
@@ -24,7 +24,7 @@ use crate::schema;
     namespaced,
     status = "MqttAclStatus",
     derive = "PartialEq",
-    doc = "Rights of users and groups on topics.",
+    doc = "Topic permissions for users and groups.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(
         name = "Ready",
@@ -47,44 +47,43 @@ use crate::schema;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct MqttAclSpec {
-    /// The cluster that it holds in.
+    /// The cluster that enforces this ACL.
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self == oldSelf",
      "message": "clusterRef can't change: delete this object and create it for the other cluster"},
 ]))]
     pub cluster_ref: ClusterRef,
-    /// Whom it concerns: all that any of these names.
+    /// The users and groups that the ACL applies to; any entry may match.
     #[schemars(length(min = 1, max = 64))]
     pub subjects: Vec<Subject>,
-    /// The order between MqttAcls; the higher one decides.
+    /// Precedence among MqttAcls; the highest wins.
     #[serde(default)]
     #[schemars(range(min = -1000, max = 1000))]
     pub priority: i32,
-    /// The rights.
+    /// The access rules.
     #[schemars(length(min = 1, max = 64))]
     pub rules: Vec<AclRule>,
 }
 
-/// Whom an MqttAcl concerns: exactly one of these.
+/// A subject of an MqttAcl. Exactly one field must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.users) ? 1 : 0) + (has(self.user) ? 1 : 0) + (has(self.group) ? 1 : 0) + \
          (has(self.anonymous) ? 1 : 0) == 1",
-     "message": "a subject takes exactly one of users, user, group and anonymous: make one entry for each"},
+     "message": "a subject requires exactly one of users, user, group and anonymous: use a separate entry for each"},
     {"rule": "!has(self.anonymous) || self.anonymous",
-     "message": "anonymous must be true: leave the entry out for no right"},
+     "message": "anonymous must be true: remove the entry to exclude anonymous clients"},
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Subject {
-    /// The MqttUsers with these labels.
+    /// Selects MqttUsers by label.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub users: Option<UserSelector>,
-    /// The MqttUser object of this name.
+    /// The name of an MqttUser object.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub user: Option<String>,
-    /// The members of this group: MqttUsers, users of a source of identity, and clients of dynamic
-    /// security.
+    /// A group name. Members can be MqttUsers, external users or dynamic security clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::outside_group")]
     pub group: Option<String>,
@@ -93,7 +92,7 @@ pub struct Subject {
     pub anonymous: Option<bool>,
 }
 
-/// Selects MqttUsers by their labels; an empty one selects all.
+/// A label selector for MqttUsers; an empty selector matches all.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct UserSelector {
@@ -127,7 +126,7 @@ pub struct LabelRequirement {
     /// The label's key.
     #[schemars(schema_with = "schema::name")]
     pub key: String,
-    /// How its value relates to `values`.
+    /// The label's relationship to `values`.
     pub operator: LabelOperator,
     /// The values.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -147,56 +146,56 @@ impl LabelRequirement {
     }
 }
 
-/// How a label's value relates to the values of a requirement.
+/// A label selector operator.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LabelOperator {
-    /// It is one of them.
+    /// The label has one of the values.
     In,
-    /// It is absent or none of them.
+    /// The label is absent or has none of the values.
     NotIn,
-    /// It is present.
+    /// The label is present.
     Exists,
-    /// It is absent.
+    /// The label is absent.
     DoesNotExist,
 }
 
 /// Whether a rule allows or denies.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// It allows.
+    /// Allows the actions.
     Allow,
-    /// It denies.
+    /// Denies the actions.
     Deny,
 }
 
-/// What a client does with a topic.
+/// A client operation on a topic.
 #[derive(
     Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord,
 )]
 pub enum RuleAction {
-    /// It publishes to it.
+    /// Publishing a message.
     Publish,
-    /// It receives a message from it.
+    /// Receiving a message.
     Receive,
-    /// It subscribes to it.
+    /// Subscribing.
     Subscribe,
-    /// It unsubscribes from it.
+    /// Unsubscribing.
     Unsubscribe,
-    /// It reads its past from an MqttStream. No default access allows this.
+    /// Replaying messages from an MqttStream. Default access never allows this.
     Replay,
 }
 
-/// How a rule's topics compare with the topic filter of a subscription.
+/// How a rule's topics are matched against a subscription's filter.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TopicMatch {
-    /// Wildcards stand for what they match.
+    /// Wildcard matching.
     #[default]
     Pattern,
-    /// The filter must be the very same.
+    /// Exact string comparison.
     Literal,
 }
 
-/// One right.
+/// An access rule.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.match) || self.match == 'Pattern' || \
@@ -205,36 +204,35 @@ pub enum TopicMatch {
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct AclRule {
-    /// Whether it allows or denies.
+    /// Whether the rule allows or denies.
     pub effect: Effect,
-    /// What is allowed or denied.
+    /// The operations to allow or deny.
     #[schemars(length(min = 1, max = 5))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub actions: Vec<RuleAction>,
-    /// The topics, with the wildcards + and # and with %u and %c for the user's and the client's
-    /// name.
+    /// Topic filters, with + and # wildcards. %u expands to the username, %c to the client ID.
     #[schemars(schema_with = "schema::topics")]
     pub topics: Vec<String>,
-    /// How the topics compare with the filter of a subscription.
+    /// How the topics are matched against a subscription's filter.
     #[serde(default, rename = "match")]
     pub match_: TopicMatch,
-    /// The order between rules of one MqttAcl; the higher one decides, then a Deny.
+    /// Precedence within this MqttAcl; the highest wins, and Deny wins a tie.
     #[serde(default)]
     #[schemars(range(min = -1000, max = 1000))]
     pub priority: i32,
 }
 
-/// What is true of an MqttAcl now.
+/// The observed state of an MqttAcl.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MqttAclStatus {
-    /// The generation of the spec that this status speaks about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// How many users it concerns now.
+    /// The number of users that the ACL applies to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subjects: Option<i64>,
-    /// The policy revision that first held this generation, short.
+    /// The abbreviated policy revision that first included this generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
     /// Ready, Compiled, Enforced and Conflicts.

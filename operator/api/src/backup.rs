@@ -1,4 +1,4 @@
-//! `MqttBackup`: archives of a cluster, once or on a schedule. Pure.
+//! The `MqttBackup` resource: one-off or scheduled cluster backups. Pure.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -29,7 +29,7 @@ pub const ENDPOINTS_ANNOTATION: &str = "mqtt.dunlin.io/backup-endpoints";
     namespaced,
     status = "MqttBackupStatus",
     derive = "PartialEq",
-    doc = "Backups of an MqttCluster. An archive holds messages, passwords and the CA's keys.",
+    doc = "Backups of an MqttCluster. An archive contains messages, passwords and CA keys.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule"),
     printcolumn(
@@ -53,7 +53,7 @@ pub const ENDPOINTS_ANNOTATION: &str = "mqtt.dunlin.io/backup-endpoints";
 )]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.timeZone) || has(self.schedule)",
-     "message": "timeZone needs a schedule: set one, or leave timeZone out"},
+     "message": "timeZone needs a schedule: set one, or remove timeZone"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct MqttBackupSpec {
@@ -63,8 +63,8 @@ pub struct MqttBackupSpec {
      "message": "clusterRef can't change: delete this object and create it for the other cluster"},
 ]))]
     pub cluster_ref: ClusterRef,
-    /// A cron expression, such as `0 3 * * *`. The first backup is taken at once. Without a
-    /// schedule it is the only one.
+    /// A cron expression, such as `0 3 * * *`. The first backup starts immediately. If unset, only
+    /// one backup is taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bounded::<128>")]
     pub schedule: Option<String>,
@@ -72,16 +72,16 @@ pub struct MqttBackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bounded::<64>")]
     pub time_zone: Option<String>,
-    /// The place of the archives.
+    /// Where archives are stored.
     pub destination: Destination,
-    /// Encrypts new archives in the `age` format; default: they are not encrypted.
+    /// Encrypts new archives in the `age` format; default: no encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
-    /// The number of archives to keep. Older ones are removed after a new one was read back.
+    /// The number of archives to keep. Older ones are deleted after a new one is verified.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 10_000))]
     pub keep: u32,
-    /// Stops the schedule. Restores and backups on request still work.
+    /// Suspends the schedule. Restores and on-demand backups still work.
     #[serde(default)]
     pub suspended: bool,
 }
@@ -90,41 +90,41 @@ fn default_keep() -> u32 {
     7
 }
 
-/// The keys of the archives.
+/// Archive encryption keys.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Encryption {
-    /// Public keys, as `age-keygen` prints them. The private key of each one opens a new archive.
+    /// Public keys from `age-keygen`. Any matching private key can decrypt new archives.
     #[schemars(length(min = 1, max = 16), inner(length(max = 2048)))]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self.all(key, key.startsWith('age1'))",
-     "message": "recipients takes public keys, which start with age1: a private key goes into a Secret"},
+     "message": "recipients must be public keys, which start with age1: store private keys in a Secret"},
 ]))]
     pub recipients: Vec<String>,
-    /// The Secret with private keys: each entry is a key file of `age-keygen`. A restore needs it.
-    /// If it is named, each backup proves that one of its keys opens the new archive.
+    /// A Secret of `age-keygen` private key files, required for restores. If set, each backup
+    /// verifies that one of the keys decrypts the new archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_keys_secret_ref: Option<SecretName>,
 }
 
-/// The place of the archives: exactly one of these.
+/// Where archives are stored. Exactly one field must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "has(self.volumeClaim) != has(self.s3)",
-     "message": "destination takes exactly one of volumeClaim and s3: set one and leave the other out"},
+     "message": "destination requires exactly one of volumeClaim and s3"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Destination {
-    /// A volume.
+    /// A PersistentVolumeClaim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_claim: Option<VolumeClaim>,
-    /// A bucket of S3 or of a compatible store.
+    /// An S3 or S3-compatible bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3>,
 }
 
 impl Destination {
-    /// The ServiceAccount whose role opens the bucket.
+    /// The ServiceAccount whose role grants access to the bucket.
     #[must_use]
     pub fn service_account(&self) -> Option<&str> {
         self.s3.as_ref()?.service_account_name.as_deref()
@@ -144,7 +144,7 @@ impl std::fmt::Display for Destination {
 /// A PersistentVolumeClaim in the same namespace.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct VolumeClaim {
-    /// The name of the claim. In laptop mode it names a folder below `volumes` in the state folder.
+    /// The claim name. In local mode, a subdirectory of `volumes` in the state directory.
     #[schemars(length(min = 1, max = 253))]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self.matches('^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$')",
@@ -172,10 +172,10 @@ pub struct S3 {
     #[schemars(length(max = 63))]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self.matches('^[A-Za-z0-9][-._A-Za-z0-9]*$')",
-     "message": "bucket must be a bucket's name alone: a folder goes into prefix"},
+     "message": "bucket must be only the bucket name: put the path in prefix"},
 ]))]
     pub bucket: String,
-    /// A folder in the bucket.
+    /// The key prefix in the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     #[schemars(extend("x-kubernetes-validations" = [
@@ -191,8 +191,8 @@ pub struct S3 {
     /// `AWS_SESSION_TOKEN`, and `ca.crt` for an endpoint with a private CA.
     #[serde(default, skip_serializing_if = "is_unnamed")]
     pub credentials_secret_ref: SecretName,
-    /// The ServiceAccount of the Jobs, whose role (IRSA or EKS Pod Identity) takes the place of the
-    /// Secret's keys. Its annotation `mqtt.dunlin.io/backup-endpoints` must list `endpoint`.
+    /// The Jobs' ServiceAccount, whose role (IRSA or EKS Pod Identity) replaces static keys. Its
+    /// `mqtt.dunlin.io/backup-endpoints` annotation must list `endpoint`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[schemars(extend("x-kubernetes-validations" = [
@@ -213,7 +213,7 @@ impl S3 {
         Some(&*self.credentials_secret_ref.name).filter(|name| !name.is_empty())
     }
 
-    /// The start of every key: empty, or the prefix with one `/` at its end.
+    /// Returns the key prefix with one trailing `/`, or an empty string.
     #[must_use]
     pub fn folder(&self) -> String {
         match self.prefix.as_deref().unwrap_or_default().trim_matches('/') {
@@ -229,20 +229,20 @@ impl std::fmt::Display for S3 {
     }
 }
 
-/// The state of the backups.
+/// The observed state of an MqttBackup.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MqttBackupStatus {
-    /// The generation of the spec that this status speaks about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The newest archive that was written and read back.
+    /// The latest verified archive.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<ArchiveReport>,
-    /// The time of the next backup, or of the next try after a failure.
+    /// The time of the next backup or retry.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<Time>,
-    /// The newest attempt.
+    /// The latest attempt.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<Attempt>,
     /// Ready.
@@ -254,13 +254,13 @@ pub struct MqttBackupStatus {
 /// An archive.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub struct ArchiveReport {
-    /// Its name in the destination. `foundedFrom.backup.at` takes it.
+    /// The archive name, usable in `foundedFrom.backup.at`.
     pub name: String,
-    /// The time of its state.
+    /// When the state was captured.
     pub at: Time,
-    /// Its size.
+    /// The archive size.
     pub bytes: u64,
-    /// The policy revision that was enforced then, short.
+    /// The abbreviated policy revision at that time.
     pub revision: String,
 }
 
@@ -268,16 +268,16 @@ pub struct ArchiveReport {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Attempt {
-    /// Its start.
+    /// The start time.
     pub started_at: Time,
-    /// Its end; absent while it runs.
+    /// The end time; unset while running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
-    /// The generation of the spec at its start.
+    /// The spec generation when the attempt started.
     pub generation: i64,
-    /// The destination at its start, and the ends of the public keys.
+    /// The destination and public key suffixes when the attempt started.
     pub destination: String,
-    /// The annotation `mqtt.dunlin.io/run` at its start.
+    /// The `mqtt.dunlin.io/run` annotation when the attempt started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<String>,
     /// The number of failures since the last success.

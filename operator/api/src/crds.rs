@@ -1,4 +1,4 @@
-//! The CustomResourceDefinitions as they are installed. Pure.
+//! Generates the CustomResourceDefinitions. Pure.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
@@ -44,12 +44,12 @@ pub fn crds() -> Vec<CustomResourceDefinition> {
     KINDS.iter().map(|kind| (kind.crd)()).collect()
 }
 
-/// The CustomResourceDefinition of one kind.
+/// Returns the CustomResourceDefinition of one kind.
 ///
-/// It differs from the derived one in that nothing is nullable, so that the API server drops a
-/// `null` and fills in the default, and in that only formats are named that Kubernetes knows.
-/// Every integer has bounds, at most those of its Rust type.
-/// Items of lists have no defaults, and an object that the operator has not seen has a status that says so.
+/// Unlike in the derived CRD, no field is nullable, so the API server replaces `null` with the
+/// default, and only formats known to Kubernetes remain. Integers are bounded by at most their Rust
+/// type's range. List items have no defaults, and the default status marks an object as not yet
+/// reconciled.
 #[must_use]
 pub fn crd<K: CustomResourceExt>() -> CustomResourceDefinition {
     let mut crd = K::crd();
@@ -65,16 +65,16 @@ fn tidied(mut schema: Value) -> Value {
     tidy(&mut schema);
     let fields = &mut schema["openAPIV3Schema"]["properties"];
     leave_lists_as_written(&mut fields["spec"], false);
-    // Flux and Helm take an object without `observedGeneration` for ready.
+    // Flux and Helm treat an object without `observedGeneration` as ready.
     fields["status"]["default"] = json!({"observedGeneration": -1});
     fields["status"]["properties"]["observedGeneration"]["default"] = json!(-1);
     schema
 }
 
-/// Moves the defaults within lists into the descriptions. The types fill them in when an object is read.
+/// Moves defaults inside lists into the descriptions; deserialisation applies them instead.
 ///
-/// kubectl and Argo CD compare a list as a whole. With defaults in its items the stored list never equals the
-/// manifest's: each apply is a change, and a second field manager meets a conflict.
+/// kubectl and Argo CD compare lists atomically. With defaulted items the stored list never equals
+/// the manifest's, so every apply is a change and a second field manager gets a conflict.
 fn leave_lists_as_written(schema: &mut Value, is_in_list: bool) {
     let Value::Object(schema) = schema else { return };
     if is_in_list
@@ -94,7 +94,7 @@ fn leave_lists_as_written(schema: &mut Value, is_in_list: bool) {
 
 /// The range of an integer format. The API server enforces only `minimum` and `maximum`.
 fn range_of(format: &str) -> Option<(i64, i64)> {
-    // It stores a bound as a float and compares it as an int64. This is the largest that is both.
+    // Bounds are stored as floats and compared as int64. This is the largest value exact in both.
     const LARGEST: i64 = i64::MAX - 1023;
     let is_unsigned = format.starts_with('u');
     let bits: u32 = format.trim_start_matches('u').strip_prefix("int")?.parse().unwrap_or(64);

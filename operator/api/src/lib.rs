@@ -1,8 +1,8 @@
-//! The custom resources of group `mqtt.dunlin.io`. [`kinds`] lists them.
+//! The custom resources of the `mqtt.dunlin.io` API group, listed in [`kinds`].
 //!
-//! This crate holds their types, their schemas with CEL rules, and the same admission that the
-//! API server does ([`admit`]), for where there is no API server. It is pure and knows neither a
-//! Kubernetes client nor a broker.
+//! This crate contains their types, their schemas with CEL rules, and offline validation equivalent
+//! to the API server's ([`admit`]). It is pure and depends on neither a Kubernetes client nor the
+//! broker.
 
 pub mod acl;
 pub mod admit;

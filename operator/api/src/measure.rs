@@ -1,11 +1,11 @@
-//! Durations and amounts as Kubernetes writes them. Pure.
+//! Parsers for Kubernetes durations and quantities. Pure.
 
 use std::time::Duration;
 
-/// Reads a duration such as `168h`, `1h30m`, `365d` or `20ms`. The schema of a field may admit fewer
+/// Parses a duration such as `168h`, `1h30m`, `365d` or `20ms`. A field's schema may allow fewer
 /// units.
 ///
-/// Returns `None` unless it consists of whole days, hours, minutes, seconds and milliseconds and fits.
+/// Returns `None` on overflow, or unless it consists of integers with `d`, `h`, `m`, `s` or `ms`.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
     let mut rest = text.strip_prefix('+').unwrap_or(text);
@@ -29,9 +29,9 @@ pub fn duration(text: &str) -> Option<Duration> {
     }
 }
 
-/// Reads an amount of bytes such as `65536`, `64Ki`, `10M` or `1Gi`.
+/// Parses a byte quantity such as `65536`, `64Ki`, `10M` or `1Gi`.
 ///
-/// Returns `None` unless it is a whole number with one of these units and fits.
+/// Returns `None` on overflow, or unless it is an integer with a supported unit.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
     let digits = text.len() - text.trim_start_matches(|c: char| c.is_ascii_digit()).len();
@@ -51,9 +51,10 @@ pub fn bytes(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// Reads any quantity, such as `1.5Gi`, `100m`, `2` or `1e3`, in billionths, which is as exact as Kubernetes keeps them.
+/// Parses a quantity such as `1.5Gi`, `100m`, `2` or `1e3` into billionths, the precision of
+/// Kubernetes.
 ///
-/// Returns `None` when it is none, or too big to be one.
+/// Returns `None` if it is malformed or too large.
 #[must_use]
 pub fn quantity(text: &str) -> Option<i128> {
     let (sign, text) = match text.strip_prefix('-') {
@@ -68,7 +69,7 @@ pub fn quantity(text: &str) -> Option<i128> {
     let power = power.checked_add(9 - i32::try_from(fraction.len()).ok()?)?;
     let ten = 10_i128.checked_pow(power.unsigned_abs())?;
     let exact = digits.checked_mul(factor)?;
-    // What is finer than a billionth is rounded up.
+    // Fractions of a billionth are rounded up.
     let value = if power < 0 {
         exact / ten + i128::from(exact % ten > 0)
     } else {
@@ -77,7 +78,7 @@ pub fn quantity(text: &str) -> Option<i128> {
     Some(sign * value)
 }
 
-/// What a unit stands for: a factor, and a power of ten.
+/// Returns a unit's factor and power of ten.
 fn unit_factor(unit: &str) -> Option<(i128, i32)> {
     let binary = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
     if let Some(at) = binary.iter().position(|known| *known == unit) {

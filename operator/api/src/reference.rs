@@ -48,7 +48,7 @@ pub struct ConfigMapKeyRef {
     pub key: Option<String>,
 }
 
-/// The kind and size of a key that an issuer certifies.
+/// A certificate's key algorithm and size.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyAlgorithm {
     /// ECDSA on the curve P-256.
@@ -66,7 +66,7 @@ pub enum KeyAlgorithm {
     Rsa4096,
 }
 
-/// An issuer of certificates outside this operator.
+/// A reference to an external certificate issuer.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
@@ -87,26 +87,26 @@ impl IssuerRef {
     /// The API group of cert-manager's own issuers.
     pub const GROUP: &'static str = "cert-manager.io";
 
-    /// The kind, with its default.
+    /// Returns the configured or default kind.
     #[must_use]
     pub fn kind(&self) -> &str {
         self.kind.as_deref().filter(|kind| !kind.is_empty()).unwrap_or("Issuer")
     }
 
-    /// The API group, with its default.
+    /// Returns the configured or default API group.
     #[must_use]
     pub fn group(&self) -> &str {
         self.group.as_deref().filter(|group| !group.is_empty()).unwrap_or(Self::GROUP)
     }
 
-    /// Whether both name one issuer.
+    /// Whether both refer to the same issuer.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         (&self.name, self.kind(), self.group()) == (&other.name, other.kind(), other.group())
     }
 }
 
-/// As in `ClusterIssuer "company"`. The group is named unless it is cert-manager's.
+/// Formats as `ClusterIssuer "company"`, with the group unless it is cert-manager's.
 impl std::fmt::Display for IssuerRef {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.group() {

@@ -1,24 +1,24 @@
-//! TLS towards a server that brokers connect to. Pure.
+//! TLS and Redis Sentinel settings for the brokers' outgoing connections. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::reference::{SecretKeyRef, SecretName};
 
-/// TLS towards a server.
+/// TLS settings for an outgoing connection.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.mode) || self.mode in ['VerifyFull', 'VerifyCa'] || !has(self.caSecretRef)",
-     "message": "this mode verifies nothing: use mode VerifyFull or VerifyCa, or leave caSecretRef out"},
+     "message": "this mode verifies nothing: use mode VerifyFull or VerifyCa, or remove caSecretRef"},
     {"rule": "!has(self.mode) || self.mode != 'Disable' || !has(self.certificateSecretRef)",
-     "message": "a client certificate needs TLS: use another mode, or leave certificateSecretRef out"},
+     "message": "a client certificate needs TLS: use another mode, or remove certificateSecretRef"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct RemoteTls {
     /// How the server is verified.
     #[serde(default)]
     pub mode: TlsMode,
-    /// Trust anchors in PEM, in place of the public CAs; default key: `ca.crt`.
+    /// PEM CA certificates, replacing the public CAs; default key: `ca.crt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretKeyRef>,
     /// A Secret with the brokers' client certificate in `tls.crt` and `tls.key`.
@@ -29,18 +29,18 @@ pub struct RemoteTls {
 /// How a server is verified.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TlsMode {
-    /// TLS with a trusted certificate for the server's name.
+    /// Verifies the certificate chain and the host name.
     #[default]
     VerifyFull,
-    /// TLS with a trusted certificate for any name.
+    /// Verifies the certificate chain only.
     VerifyCa,
-    /// TLS with any certificate.
+    /// TLS without certificate verification.
     Require,
-    /// No TLS. A URL with `https` or `ldaps` still has TLS, fully verified.
+    /// No TLS, except that `https` and `ldaps` URLs still use fully verified TLS.
     Disable,
 }
 
-/// How Redis Sentinel is asked for the primary.
+/// Redis Sentinel settings for discovering the primary.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct RedisSentinel {

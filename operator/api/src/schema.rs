@@ -1,12 +1,12 @@
-//! Schemas of single fields: bounds and the CEL rules that go with them. Pure.
+//! Field schemas with their bounds and CEL rules. Pure.
 //!
-//! The API server prices a CEL rule by the largest object the schema admits, so each string, list
-//! and map here has a bound. A rule's message says what to change.
+//! The API server estimates a CEL rule's cost from the largest valid object, so every string, list
+//! and map is bounded. A rule's message explains the fix.
 
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
-/// The longest topic filter that an ACL rule may hold, in characters.
+/// Maximum length of an ACL rule's topic filter, in characters.
 pub(crate) const TOPIC_LENGTH_MAX: u32 = 512;
 
 /// A string with bounds, and with CEL rules and their messages.
@@ -58,7 +58,7 @@ pub(crate) fn urls(generator: &mut SchemaGenerator) -> Schema {
     list(url(generator), 16)
 }
 
-/// The names of some listeners.
+/// A list of listener names.
 pub(crate) fn listener_names(_: &mut SchemaGenerator) -> Schema {
     list(string(1, 15, &[]), 16)
 }
@@ -80,7 +80,7 @@ pub(crate) fn version(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
-/// A duration as Kubernetes writes it, such as `90m` or `168h`.
+/// A Kubernetes duration, such as `90m` or `168h`.
 pub(crate) fn duration(_: &mut SchemaGenerator) -> Schema {
     string(
         1,
@@ -128,7 +128,7 @@ pub(crate) fn bytes(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
-/// The size of a volume: an amount of bytes. One that was too much for the StorageClass can be taken back.
+/// A volume size in bytes. It may decrease, to undo an expansion that the StorageClass rejected.
 pub(crate) fn volume_size(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = bytes(generator);
     let rules = schema.ensure_object().get_mut("x-kubernetes-validations");
@@ -163,7 +163,7 @@ pub(crate) fn image_digest(_: &mut SchemaGenerator) -> Schema {
     )
 }
 
-/// An IPv6 address. `isIP` would say it shorter; Kubernetes 1.30 doesn't know it, and refuses the whole definition.
+/// An IPv6 address. Kubernetes 1.30 lacks `isIP` and would reject the whole CRD.
 ///
 /// Spec: RFC 4291 section 2.2.
 const IPV6: &str = "^(([0-9A-Fa-f]{1,4}:){7}[0-9A-Fa-f]{1,4}\
@@ -192,31 +192,31 @@ pub(crate) fn subject_alt_names(_: &mut SchemaGenerator) -> Schema {
     list(item, 64)
 }
 
-/// The id of a CA, as a cluster's status shows it.
+/// A CA ID from the cluster status.
 pub(crate) fn ca_id(_: &mut SchemaGenerator) -> Schema {
     let rule = "self.matches('^(root|server|peer|client|admin|enrolment)-[0-9a-f]{16}$')";
     string(1, 32, &[(rule, "must be an id from status.authority, as in root-3fa2b1c4d5e6f708")])
 }
 
-/// What names the loss of a CA.
+/// The ID that confirms the loss of a CA.
 pub(crate) fn loss_id(_: &mut SchemaGenerator) -> Schema {
-    let message = "must be the value that CertificatesValid names, as in lost-3fa2b1c4d5e6f708";
+    let message = "must be the value that CertificatesValid reports, as in lost-3fa2b1c4d5e6f708";
     string(1, 32, &[("self.matches('^lost-[0-9a-f]{16}$')", message)])
 }
 
-/// The ids of some CAs.
+/// A list of CA IDs.
 pub(crate) fn ca_ids(generator: &mut SchemaGenerator) -> Schema {
     list(ca_id(generator), 64)
 }
 
-/// The names that clients ask for in a TLS handshake. An address is never sent there.
+/// SNI server names, which are never IP addresses.
 pub(crate) fn server_names(_: &mut SchemaGenerator) -> Schema {
     let rule = r"self.matches('^(\\*\\.)?([A-Za-z0-9][A-Za-z0-9-]*\\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$')";
     let message = "must be a DNS name, with or without a leading *.: clients send no IP address as a server name";
     list(string(1, 253, &[(rule, message)]), 16)
 }
 
-/// A name of an MQTT user.
+/// An MQTT username.
 pub(crate) fn username(_: &mut SchemaGenerator) -> Schema {
     string(
         1,
@@ -228,11 +228,11 @@ pub(crate) fn username(_: &mut SchemaGenerator) -> Schema {
             ),
             (
                 "!self.contains('+') && !self.contains('#')",
-                "username must not contain + or #, which are wildcards where a rule says %u",
+                "username must not contain + or #, which would be wildcards in a rule with %u",
             ),
             (
                 "!self.startsWith('dunlin:') && !self.startsWith('$')",
-                "usernames that start with dunlin: or $ are the system's own: choose another",
+                "usernames that start with dunlin: or $ are reserved: choose another",
             ),
         ],
     )
@@ -256,7 +256,7 @@ pub(crate) fn groups(_: &mut SchemaGenerator) -> Schema {
     schema
 }
 
-/// The name of a group that may come from a source of identity, such as `Domain Users`.
+/// A group name that may come from an identity provider, such as `Domain Users`.
 pub(crate) fn outside_group(_: &mut SchemaGenerator) -> Schema {
     let rule = r"!self.matches('[\\x00-\\x1f\\x7f-\\x{9f}]')";
     string(1, 256, &[(rule, "a group's name must not contain control characters")])
@@ -267,7 +267,7 @@ pub(crate) fn outside_groups(generator: &mut SchemaGenerator) -> Schema {
     list(outside_group(generator), 32)
 }
 
-/// The client ids that a user may take.
+/// A user's allowed client IDs.
 pub(crate) fn client_ids(_: &mut SchemaGenerator) -> Schema {
     let item = string(
         1,
@@ -275,12 +275,9 @@ pub(crate) fn client_ids(_: &mut SchemaGenerator) -> Schema {
         &[
             (
                 r"!self.matches('[\\x00-\\x1f\\x7f-\\x{9f}]')",
-                "a client id must not contain control characters",
+                "a client ID must not contain control characters",
             ),
-            (
-                r"!self.matches('\\*.')",
-                "in a client id * stands only at the end, for any continuation",
-            ),
+            (r"!self.matches('\\*.')", "a client ID may contain the wildcard * only at the end"),
         ],
     );
     list(item, 64)
@@ -310,11 +307,11 @@ pub(crate) fn topics(_: &mut SchemaGenerator) -> Schema {
             ),
             (
                 r"!self.matches('^\\$(SYS|CONTROL)(/|$)')",
-                "topics below $SYS and $CONTROL can't be granted here: they are the broker's own",
+                "topics below $SYS and $CONTROL can't be granted here: they are reserved for the broker",
             ),
             (
                 r"!self.startsWith('$share/')",
-                "write the topic without $share/<group>/: a shared subscription needs the right to \
+                "write the topic without $share/<group>/: a shared subscription is authorised by \
                  its filter",
             ),
         ],
@@ -336,7 +333,7 @@ pub(crate) fn topic_filter(_: &mut SchemaGenerator) -> Schema {
             WHOLE_LEVELS,
             (
                 r"!self.startsWith('$share/')",
-                "write the filter without $share/<group>/: the rule is for what is published",
+                "write the filter without $share/<group>/: the rule applies to published topics",
             ),
         ],
     )
@@ -365,9 +362,9 @@ pub(crate) fn label_values(_: &mut SchemaGenerator) -> Schema {
     list(string(0, 63, &[]), 32)
 }
 
-/// Amounts of resources by name: strings, or numbers such as `0.5`.
+/// Resource quantities by name: strings, or numbers such as `0.5`.
 ///
-/// A structural schema can't name both types, so it names none and shuts out the others.
+/// A structural schema cannot declare both types, so this one is untyped and excludes the others.
 pub(crate) fn resource_amounts(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",
@@ -381,7 +378,7 @@ pub(crate) fn resource_amounts(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// An object that the operator reads by itself and the schema leaves open.
+/// A free-form object that the operator validates itself.
 pub(crate) fn open_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "object",

@@ -1,4 +1,4 @@
-//! `MqttUser`: an identity of MQTT clients. Pure.
+//! The `MqttUser` resource: an MQTT client identity. Pure.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, ResourceExt};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::reference::{ClusterRef, IssuerRef, SecretKeyRef};
 use crate::schema;
 
-/// An identity of MQTT clients.
+/// An MQTT client identity.
 #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[kube(
     group = "mqtt.dunlin.io",
@@ -22,7 +22,7 @@ use crate::schema;
     namespaced,
     status = "MqttUserStatus",
     derive = "PartialEq",
-    doc = "An identity of MQTT clients, with its credentials, groups and limits.",
+    doc = "An MQTT client identity, with its credentials, groups and quotas.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(
         name = "Ready",
@@ -40,8 +40,8 @@ use crate::schema;
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = (
         "self.metadata.name.size() <= 63",
-        "metadata.name must have at most 63 characters: a Secret is named after it; a longer name \
-         of the user goes into spec.username"
+        "metadata.name must have at most 63 characters: a Secret is named after it; set \
+         spec.username for a longer username"
     )
 )]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -50,44 +50,44 @@ use crate::schema;
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct MqttUserSpec {
-    /// The cluster that knows this user.
+    /// The cluster that this user belongs to.
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self == oldSelf",
      "message": "clusterRef can't change: delete this object and create it for the other cluster"},
 ]))]
     pub cluster_ref: ClusterRef,
-    /// The name that clients give; default: the object's name.
+    /// The MQTT username; default: the object's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::username")]
     pub username: Option<String>,
-    /// How its clients prove who they are; default: a generated password.
+    /// The authentication method; default: a generated password.
     #[serde(default)]
     pub authentication: Authentication,
-    /// The client ids that it may take, each literal or with one trailing `*`; default: any.
+    /// Allowed client IDs, each literal or with one trailing `*`; default: any.
     #[serde(default, rename = "clientIDs", skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::client_ids")]
     pub client_ids: Vec<String>,
-    /// Groups that it belongs to.
+    /// The user's groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::groups")]
     pub groups: Vec<String>,
-    /// Limits of its clients.
+    /// Connection and rate limits.
     #[serde(default)]
     pub quotas: Quotas,
-    /// Whether its clients are refused and disconnected. Their durable sessions end, with all that waits in
-    /// them; credentials and rules stay.
+    /// Disconnects and rejects the user's clients, and deletes their durable sessions and queued
+    /// messages. Credentials and ACLs are kept.
     #[serde(default)]
     pub suspended: bool,
 }
 
 impl MqttUser {
-    /// The name that clients give.
+    /// Returns the MQTT username.
     #[must_use]
     pub fn username(&self) -> String {
         self.spec.username.clone().unwrap_or_else(|| self.name_any())
     }
 
-    /// The entry of a Secret that its credentials are made from: a password, a hash or a signing request.
+    /// Returns the user-provided Secret key with a password, hash or CSR, if any.
     #[must_use]
     pub fn given_secret(&self) -> Option<&SecretKeyRef> {
         let Authentication { password, x509 } = &self.spec.authentication;
@@ -97,31 +97,31 @@ impl MqttUser {
         }
     }
 
-    /// The Secret that holds what its clients need.
+    /// Returns the name of the user's credentials Secret.
     #[must_use]
     pub fn secret_name(&self) -> String {
         Self::secret_name_of(&self.name_any())
     }
 
-    /// The same, by the object's name.
+    /// Returns the name of the credentials Secret for an MqttUser name.
     #[must_use]
     pub fn secret_name_of(name: &str) -> String {
         format!("{name}-mqtt")
     }
 }
 
-/// How clients prove who they are: exactly one of these.
+/// The authentication method. Exactly one field must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "has(self.password) != has(self.x509)",
-     "message": "authentication takes exactly one of password and x509: set one and leave the other out"},
+     "message": "authentication requires exactly one of password and x509"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Authentication {
-    /// By a password.
+    /// Password authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<PasswordAuthentication>,
-    /// By a client certificate.
+    /// Client certificate authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub x509: Option<X509Authentication>,
 }
@@ -132,62 +132,62 @@ impl Default for Authentication {
     }
 }
 
-/// A password: generated unless a Secret is named.
+/// A password, generated unless a Secret is referenced.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.hashSecretRef) || !has(self.secretRef)",
-     "message": "password takes secretRef or hashSecretRef, not both: leave one out"},
+     "message": "password accepts secretRef or hashSecretRef, not both: remove one"},
     {"rule": "!has(self.hashSecretRef) || !has(self.scram) || !self.scram",
      "message": "scram needs the password itself: use secretRef in place of hashSecretRef"},
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct PasswordAuthentication {
-    /// Where the password stands; the key's default is `password`. The Secret needs the label
+    /// A Secret with the password; default key: `password`. It needs the label
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<SecretKeyRef>,
-    /// As `secretRef`, for a password of which only the hash is known: bcrypt, Argon2, PBKDF2, or
-    /// Mosquitto's `$7$` and `$6$`. The user's own Secret then holds no password.
+    /// Like `secretRef`, for a password hash: bcrypt, Argon2, PBKDF2, or Mosquitto's `$7$` and
+    /// `$6$`. The user's Secret then contains no password.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hash_secret_ref: Option<SecretKeyRef>,
-    /// Whether clients may also prove the password by SCRAM-SHA-256 (MQTT 5.0), without sending it. The
-    /// brokers then hold a credential from which a weak password is guessed faster than from a hash.
+    /// Also allows SCRAM-SHA-256 (MQTT 5.0), which does not transmit the password. Weak passwords
+    /// are faster to crack from the stored SCRAM credential than from a hash.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub scram: bool,
 }
 
 impl PasswordAuthentication {
-    /// The Secret with the password or its hash, if one is named.
+    /// Returns the referenced password or hash Secret, if any.
     #[must_use]
     pub fn given(&self) -> Option<&SecretKeyRef> {
         self.hash_secret_ref.as_ref().or(self.secret_ref.as_ref())
     }
 }
 
-/// A client certificate: with a key pair that the operator makes unless a request is named.
+/// A client certificate. The operator generates the key pair unless a CSR is provided.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.keyAlgorithm) || has(self.issuerRef) && !has(self.csrSecretRef)",
-     "message": "keyAlgorithm needs issuerRef and no csrSecretRef: change those, or leave keyAlgorithm out"},
+     "message": "keyAlgorithm needs issuerRef and no csrSecretRef: change those, or remove keyAlgorithm"},
     {"rule": "!has(self.keyAlgorithm) || !(self.keyAlgorithm in ['Rsa2048', 'Rsa3072', 'Rsa4096'])",
-     "message": "the operator makes no RSA keys: make the key yourself, and name its request in csrSecretRef"},
+     "message": "the operator does not generate RSA keys: generate the key yourself, and provide \
+         its CSR in csrSecretRef"},
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct X509Authentication {
-    /// How long the certificate lives; it is renewed after two thirds.
+    /// The certificate lifetime. Renewal is at two thirds of it.
     #[schemars(schema_with = "schema::lifetime")]
     pub lifetime: String,
-    /// Where a certificate signing request stands; the key's default is `tls.csr`. The device
-    /// keeps its private key, and the user's Secret holds none. The Secret with the request needs the
-    /// label `mqtt.dunlin.io/watch=true`.
+    /// A Secret with a certificate signing request; default key: `tls.csr`. It needs the label
+    /// `mqtt.dunlin.io/watch=true`. The private key stays on the device.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub csr_secret_ref: Option<SecretKeyRef>,
     /// The cert-manager issuer that signs the certificate; default: the cluster's own CA. The cluster
     /// must offer it in `spec.authentication[].certificates.issuerRef`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// The key that the operator makes for the issuer: EcdsaP256 (the default), EcdsaP384 or Ed25519.
-    /// A key that has a certificate stays.
+    /// The algorithm of the key generated for the issuer: EcdsaP256 (default), EcdsaP384 or
+    /// Ed25519. An already certified key is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_algorithm: Option<crate::KeyAlgorithm>,
 }
@@ -203,37 +203,37 @@ impl Default for X509Authentication {
     }
 }
 
-/// Limits of one user; what is absent is not limited.
+/// Per-user quotas. Unset fields are unlimited.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Quotas {
-    /// How many connections with different client ids it may have to each broker; one more is
-    /// refused with 0x97 (Quota exceeded). Counts those made since it was set.
+    /// Maximum connections with distinct client IDs per broker; more are rejected with 0x97 (Quota
+    /// exceeded). Counts only connections opened since it was set.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000_000))]
     pub connections: Option<u32>,
-    /// How many messages each of its connections may publish each second; further ones wait.
+    /// Message rate limit per connection; excess messages are delayed.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100_000_000))]
     pub publishes_per_second: Option<u32>,
-    /// How many bytes each of its connections may publish each second; further ones wait. A packet
-    /// that would wait for more than 30 seconds is refused with 0x95 (Packet too large).
+    /// Byte rate limit per connection; excess data is delayed. A packet that would wait over 30
+    /// seconds is rejected with 0x95 (Packet too large).
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]
     pub bytes_per_second: Option<String>,
 }
 
-/// What is true of a user now.
+/// The observed state of an MqttUser.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MqttUserStatus {
-    /// The generation of the spec that this status speaks about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The Secret with what a client needs to connect.
+    /// The Secret with the client's connection details and credentials.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_name: Option<String>,
-    /// The policy revision that first held this generation, short.
+    /// The abbreviated policy revision that first included this generation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
     /// The certificate in the Secret.
@@ -246,17 +246,17 @@ pub struct MqttUserStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// What is known of a certificate.
+/// Details of an issued certificate.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CertificateReport {
     /// The serial number in hex.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub serial_number: Option<String>,
-    /// When it begins.
+    /// The start of the validity period.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_before: Option<Time>,
-    /// When it ends.
+    /// The expiry time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_after: Option<Time>,
 }

@@ -1,7 +1,7 @@
-//! The same table of manifests against the local admission and against a real API server.
+//! Runs the same manifests through local admission and a real API server.
 //!
-//! The API server is the one of the kubeconfig at `DUNLIN_TEST_APISERVER`; without it only the
-//! local admission is tested.
+//! `DUNLIN_TEST_APISERVER` is the path of the server's kubeconfig; if unset, only local admission
+//! is tested.
 
 use std::time::Duration;
 
@@ -106,7 +106,7 @@ fn local_admission_names_what_the_schema_refuses() {
         (
             r#"{"kind":"MqttCluster","metadata":{"name":"a"},"spec":{"version":"0.1.0","listeners":
             [{"name":"a","port":8883},{"name":"a","port":8884}]}}"#,
-            r#"spec.listeners[1]: "a" is there twice"#,
+            r#"spec.listeners[1]: "a" appears twice"#,
         ),
     ];
     for (manifest, says) in cases {

@@ -1,7 +1,7 @@
-//! The MqttAcls of a policy, or of the listed devices.
+//! Builds the MqttAcls for a policy or for the listed devices.
 //!
-//! A device may have several policies. A Deny of any wins, then an Allow of any, and the rest is
-//! denied. Between MqttAcls the priority decides, so each of these three steps is an object.
+//! A device may have several policies. Any Deny wins, then any Allow, and everything else is
+//! denied. MqttAcls are ordered by priority, so each of these three steps is its own object.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,18 +12,18 @@ use crate::Problem;
 use crate::pattern::{EVERYTHING, Form};
 use crate::rights::{Right, Rights};
 
-/// The most that the schema takes.
+/// The CRD's limit on rules per MqttAcl.
 const RULES_MAX: usize = 64;
 const TOPICS_MAX: usize = 32;
 const SUBJECTS_MAX: usize = 64;
-/// The priority of explicit denials. The rest has its negative, so that MqttAcls that people add
-/// with the default priority can allow more.
+/// The priority of explicit denials. The default denial uses its negative, so that MqttAcls added
+/// later with the default priority can allow more.
 const DENY_PRIORITY: i32 = 100;
 
-/// The end of the name and the priority of each step.
+/// The name suffix and priority of each step.
 const STEPS: [(&str, i32); 3] = [(".deny", DENY_PRIORITY), ("", 0), (".rest", -DENY_PRIORITY)];
 
-/// A group, the name for its objects, and its rights.
+/// A group, the name for its objects, and its permissions.
 pub(crate) struct Holder {
     pub(crate) group: String,
     pub(crate) name: String,
@@ -72,7 +72,7 @@ fn allowing(allowed: &BTreeSet<Right>) -> Vec<AclRule> {
     all
 }
 
-/// What would fall to the cluster's default access, which allows receiving.
+/// The actions that would fall through to the default access, which allows receiving.
 fn rest(rights: &Rights) -> BTreeSet<Right> {
     let actions = [RuleAction::Publish, RuleAction::Receive, RuleAction::Subscribe];
     let all = actions.map(|action| EVERYTHING.map(|all| (Form::Pattern, action, all.to_owned())));

@@ -1,13 +1,13 @@
-//! The resource of a statement: `*`, or `arn:aws:iot:REGION:ACCOUNT:KIND/NAME`.
+//! Parses a statement's resource: `*`, or `arn:aws:iot:REGION:ACCOUNT:KIND/NAME`.
 
-/// What a resource means for one kind, such as `topic`.
+/// The names that a resource matches for one resource type, such as `topic`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Names<'a> {
     /// The names that match this text.
     Matching(&'a str),
-    /// None: it is of another kind or service.
+    /// No names: the resource has another type or service.
     Nothing,
-    /// Some, but a wildcard or a variable stands in its kind.
+    /// Unknown: the resource type contains a wildcard or a variable.
     Unclear,
 }
 
@@ -15,16 +15,16 @@ pub(crate) enum Names<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arn<'a> {
     service: &'a str,
-    /// Its region and account, unless a wildcard stands in them.
+    /// The region and account, unless they contain a wildcard.
     pub(crate) account: Option<(&'a str, &'a str)>,
     resource: &'a str,
 }
 
 impl<'a> Arn<'a> {
-    /// `None` if the text is no ARN.
+    /// Returns `None` if the text is not an ARN.
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         let mut parts: Vec<&str> = text.splitn(6, ':').collect();
-        // A `*` at the end stands for the parts that are missing too.
+        // A trailing `*` also matches the missing parts.
         if parts.last() == Some(&"*") {
             parts.resize(6, "*");
         }
@@ -39,7 +39,7 @@ impl<'a> Arn<'a> {
         Some(Self { service, account: is_one.then_some((region, account)), resource })
     }
 
-    /// The names of one kind that it stands for.
+    /// The names that the ARN matches for one resource type.
     pub(crate) fn names(self, kind: &str) -> Names<'a> {
         if !is_glob_of(self.service, "iot") {
             return Names::Nothing;

@@ -1,5 +1,5 @@
-//! `iot:Connect`. No MqttAcl limits client identifiers, but the limit decides what
-//! `${iot:ClientId}` may stand for.
+//! Evaluates `iot:Connect` statements. An MqttAcl cannot restrict client IDs, but the restriction
+//! determines the possible values of `${iot:ClientId}`.
 
 use std::collections::BTreeSet;
 
@@ -12,12 +12,12 @@ use crate::pattern::{CLIENT_VARIABLE, USER_VARIABLES, filled};
 /// The action.
 pub(crate) const CONNECT: &str = "iot:Connect";
 
-/// Stands for identifiers that a statement does not name plainly.
+/// Placeholder for client IDs that a statement does not list literally.
 const UNCLEAR: &str = "…";
-/// The start of the variables of a thing.
+/// The prefix of thing policy variables.
 const THING_VARIABLES: &str = "${iot:Connection.Thing.";
 
-/// The client identifiers that a policy admits.
+/// The client IDs that a policy allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ClientIds {
     /// Any.
@@ -28,7 +28,7 @@ pub(crate) enum ClientIds {
     Limited,
 }
 
-/// The identifiers that a policy admits. The report gets each limit that is lost.
+/// Returns the client IDs that a policy allows, and reports each restriction that is lost.
 pub(crate) fn client_ids(policy: &Policy, report: &mut Report) -> ClientIds {
     let statements = || policy.statements.iter().filter(|one| one.covers(CONNECT));
     let has = |wanted| statements().any(|one| admitted(one) == wanted);
@@ -36,7 +36,7 @@ pub(crate) fn client_ids(policy: &Policy, report: &mut Report) -> ClientIds {
     if has(ClientIds::Any) && !is_denied {
         return ClientIds::Any;
     }
-    let text = "Whoever logs in may connect, with any client identifier, and so take over another \
+    let text = "Any authenticated client may connect with any client ID, and so take over another \
         device's session. For an MqttUser, set `spec.clientIDs` or `spec.suspended`";
     let mut is_named = false;
     for statement in statements() {
@@ -53,7 +53,7 @@ pub(crate) fn client_ids(policy: &Policy, report: &mut Report) -> ClientIds {
     if has(ClientIds::OwnName) { ClientIds::OwnName } else { ClientIds::Limited }
 }
 
-/// The names of the identifiers that may connect in any case.
+/// The client ID patterns that may connect unconditionally.
 pub(crate) fn allowed(statements: &[Statement]) -> impl Iterator<Item = &str> {
     let is_sure =
         |one: &&Statement| one.effect == Effect::Allow && one.condition() == Condition::Nothing;
@@ -61,21 +61,21 @@ pub(crate) fn allowed(statements: &[Statement]) -> impl Iterator<Item = &str> {
     connecting.flat_map(names).filter(|name| *name != UNCLEAR)
 }
 
-/// Whether a statement might keep this identifier from connecting.
+/// Whether a statement might prevent this client ID from connecting.
 pub(crate) fn may_deny(statements: &[Statement], id: &str) -> bool {
     let denying = statements.iter().filter(|one| one.effect == Effect::Deny && one.covers(CONNECT));
     let widest = |name| filled(name, |_| Some("*".to_owned()));
     denying.flat_map(names).any(|name| name == UNCLEAR || is_glob_of(&widest(name), id))
 }
 
-/// Whether a name is one identifier.
+/// Whether a name is a single literal client ID.
 pub(crate) fn is_listed(name: &str) -> bool {
     !name.contains(['*', '?', '$'])
 }
 
-/// Where a policy lists its identifiers, `${iot:ClientId}` stands for each of them. A device could
-/// connect with each, so it reaches no new topic. A device may have several policies, so the
-/// denials of all of them hold for these identifiers.
+/// Expands `${iot:ClientId}` to each client ID that a policy lists. A device could connect with any
+/// of them, so it gains no topic. A device may have several policies, so the denials of all
+/// policies apply to these client IDs.
 pub(crate) fn spell_out_listed(policies: &mut [Policy], report: &mut Report) {
     let all: Vec<Statement> =
         policies.iter().flat_map(|policy| policy.statements.clone()).collect();
@@ -91,13 +91,13 @@ pub(crate) fn spell_out_listed(policies: &mut [Policy], report: &mut Report) {
         for statement in policy.statements.iter_mut().filter(|one| one.effect == Effect::Allow) {
             let item = format!("{}, {}", policy.name, statement.label);
             statement.replace_resources(|resource| {
-                // A thing's variables have values only under that thing's own identifier.
+                // Thing variables are only defined for that thing's own client ID.
                 if ids.is_empty() || !has_client(&resource) || resource.contains(THING_VARIABLES) {
                     return vec![resource];
                 }
                 if ids.len() > 1 {
-                    let text = "A device has the topics of all listed client identifiers at once, and \
-                        needn't connect with each";
+                    let text = "A device can access the topics of all listed client IDs, whichever \
+                        one it connects with";
                     report.about(Difference::Wider, text, &item);
                 }
                 used.extend(ids.iter().cloned());
@@ -130,7 +130,7 @@ fn admitted(statement: &Statement) -> ClientIds {
     let is_own = names.iter().any(|name| USER_VARIABLES.contains(name));
     match (statement.effect, statement.condition()) {
         (Effect::Allow, Condition::Nothing) if is_any => ClientIds::Any,
-        // The thing is the one that the client identifier names.
+        // The client ID identifies the thing.
         (Effect::Allow, Condition::Nothing | Condition::Attached) if is_any || is_own => {
             ClientIds::OwnName
         }
@@ -138,7 +138,7 @@ fn admitted(statement: &Statement) -> ClientIds {
     }
 }
 
-/// The identifiers that a statement names.
+/// The client IDs that a statement lists.
 fn names(statement: &Statement) -> Vec<&str> {
     let Some(resources) = statement.resources() else { return vec![UNCLEAR] };
     let names = resources.iter().filter_map(|resource| {

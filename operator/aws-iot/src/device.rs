@@ -1,7 +1,7 @@
-//! The list of devices: what the registry of AWS IoT Core knows, and a broker doesn't.
+//! The device list, which supplies the data of the AWS IoT Core thing registry.
 //!
-//! A listed device gets one policy of its own, which has the statements of all its policies with its
-//! values in the place of the variables.
+//! Each listed device gets a single policy: the statements of all its attached policies, with the
+//! device's values substituted for the variables.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ const NAME_LENGTH_MAX: usize = 128;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Device {
-    /// The user name: the common name of its certificate.
+    /// The username: the common name of its certificate.
     pub(crate) name: String,
     /// The names of all policies that are attached to it.
     policies: Vec<String>,
@@ -48,23 +48,23 @@ struct Thing {
 pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Vec<Device>, Problem> {
     let text = broker_config::text::decode(file.content.to_vec());
     let devices: Vec<Device> = serde_json::from_str(&text)
-        .map_err(|error| Problem::Devices(format!("{error}: give a JSON array of devices")))?;
+        .map_err(|error| Problem::Devices(format!("{error}: provide a JSON array of devices")))?;
     let mut names = BTreeSet::new();
     for Device { name, .. } in &devices {
         if !(1..=NAME_LENGTH_MAX).contains(&name.chars().count()) || name.contains(char::is_control)
         {
-            let advice = format!("give a name of 1 to {NAME_LENGTH_MAX} printable characters");
+            let advice = format!("the name must have 1 to {NAME_LENGTH_MAX} printable characters");
             return Err(Problem::Devices(format!("{name:?}: {advice}")));
         }
         if !names.insert(name) {
-            return Err(Problem::Devices(format!("{name:?} is there twice: keep one entry")));
+            return Err(Problem::Devices(format!("{name:?} is listed twice: keep one entry")));
         }
     }
     Ok(devices)
 }
 
 impl Device {
-    /// Its own policy. That has no statement if no client identifier lets it connect.
+    /// Builds the device's combined policy, which is empty if no client ID may connect.
     pub(crate) fn policy(
         &self,
         policies: &[Policy],
@@ -86,7 +86,8 @@ impl Device {
         }
         let name = format!("device {}", self.name);
         let Some(id) = self.client_id(&attached) else {
-            let text = "No rights: the policies let none of its client identifiers connect. Set its `clientId`";
+            let text = "No permissions: the policies allow none of the device's client IDs to \
+                connect. Set its `clientId`";
             report.about(Difference::Gap, text, &name);
             return Ok(Policy { name, statements: Vec::new() });
         };
@@ -94,7 +95,7 @@ impl Device {
         Ok(Policy { name, statements })
     }
 
-    /// The given identifier, or else the first that the policies let connect.
+    /// The configured client ID, or else the first that the policies allow to connect.
     fn client_id(&self, attached: &[Statement]) -> Option<String> {
         let under = |id: &str| self.statements(attached, id, &mut Report::default());
         let thing = self.thing.as_ref().map(|thing| &thing.thing_name);
@@ -108,8 +109,8 @@ impl Device {
         })
     }
 
-    /// What the statements say to this device under one client identifier. Where a value is unknown,
-    /// an Allow is left out and a Deny keeps the variable, which widens it.
+    /// Resolves the statements for this device and client ID. If a value is unknown, an Allow is
+    /// omitted and a Deny keeps the variable, which widens it.
     fn statements(&self, attached: &[Statement], id: &str, report: &mut Report) -> Vec<Statement> {
         let own = attached.iter().cloned().filter_map(|mut statement| {
             match self.meets(&statement, id) {
@@ -121,7 +122,7 @@ impl Device {
             statement.replace_resources(|resource| {
                 let own = filled(&resource, |name| self.value(name, id).map(escaped));
                 if allows && own.contains("${iot:") {
-                    let text = "Left out: the list of devices has no value for a variable";
+                    let text = "Omitted: the device list has no value for a variable";
                     report.about(Difference::Gap, text, format!("device {}: {own}", self.name));
                     return Vec::new();
                 }
@@ -133,7 +134,7 @@ impl Device {
     }
 
     fn value<'a>(&'a self, variable: &str, id: &'a str) -> Option<&'a str> {
-        // AWS finds the thing by the client identifier, unless the certificate has only this one.
+        // AWS looks up the thing by client ID, unless the certificate is attached exclusively.
         let thing = self.thing.as_ref().filter(|thing| self.exclusive || thing.thing_name == id);
         match variable {
             "iot:ClientId" => Some(id),
@@ -152,7 +153,7 @@ impl Device {
         }
     }
 
-    /// Whether it meets the statement's Condition; `None` if the list can't tell.
+    /// Whether the device meets the statement's Condition; `None` if the list lacks the data.
     fn meets(&self, statement: &Statement, id: &str) -> Option<bool> {
         let mut verdict = Some(true);
         for (operator, tests) in &statement.condition {
@@ -168,7 +169,7 @@ impl Device {
     }
 }
 
-/// Whether a value passes one test of a Condition; `None` for a test that is not known here.
+/// Evaluates one Condition operator; `None` if the operator is unsupported.
 fn passes(operator: &str, value: &str, wanted: &Value) -> Option<bool> {
     // Both prefixes make no difference for a single value.
     let operator = operator.trim_start_matches("ForAllValues:").trim_start_matches("ForAnyValue:");

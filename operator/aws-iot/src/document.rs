@@ -1,4 +1,4 @@
-//! Reads a policy. Unknown and repeated keys are refused: either could hide a Deny.
+//! Parses a policy document. Unknown and duplicate keys are rejected: either could hide a Deny.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use crate::arn::is_glob_of;
 use crate::{PolicyFile, Problem};
 
-/// The only version of the language that AWS IoT Core takes.
+/// The only policy language version that AWS IoT Core accepts.
 const VERSION: &str = "2012-10-17";
 
 /// A policy with its name.
@@ -21,7 +21,7 @@ pub(crate) struct Policy {
     pub(crate) statements: Vec<Statement>,
 }
 
-/// What `aws iot get-policy` prints around the document, which is a string there.
+/// The output of `aws iot get-policy`, which embeds the document as a string.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Envelope {
@@ -62,7 +62,7 @@ pub(crate) struct Statement {
     pub(crate) condition: Map<String, Value>,
 }
 
-/// What a statement's Condition asks for.
+/// The requirement in a statement's Condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
     Nothing,
@@ -72,7 +72,7 @@ pub(crate) enum Condition {
 }
 
 impl Statement {
-    /// Whether it speaks of an action, such as `iot:Publish`. Case does not matter.
+    /// Whether the statement applies to an action, such as `iot:Publish`. Case-insensitive.
     pub(crate) fn covers(&self, action: &str) -> bool {
         let action = action.to_ascii_lowercase();
         let names = |list: &List<String>| {
@@ -92,7 +92,7 @@ impl Statement {
         self.resource.as_ref().map(|list| &*list.0)
     }
 
-    /// Puts any number of resources in the place of each one that it lists.
+    /// Replaces each listed resource with zero or more resources.
     pub(crate) fn replace_resources(&mut self, with: impl FnMut(String) -> Vec<String>) {
         if let Some(List(resources)) = &mut self.resource {
             *resources = std::mem::take(resources).into_iter().flat_map(with).collect();
@@ -124,7 +124,7 @@ impl Statement {
             ("Resource", &self.resource, &self.not_resource),
         ] {
             if one.as_ref().xor(other.as_ref()).is_none_or(|list| list.0.is_empty()) {
-                let problem = format!("give it either {key} or Not{key}, with at least one value");
+                let problem = format!("specify either {key} or Not{key}, with at least one value");
                 return Err(self.problem(problem));
             }
         }
@@ -137,7 +137,7 @@ pub(crate) fn read(file: &PolicyFile<'_>) -> Result<Policy, Problem> {
     let text = broker_config::text::decode(file.content.to_vec());
     let unreadable = |error: serde_json::Error| Problem::Unreadable(error.to_string());
     if !text.trim_start().starts_with('{') {
-        return Err(Problem::Unreadable("it is no JSON object".to_owned()));
+        return Err(Problem::Unreadable("not a JSON object".to_owned()));
     }
     let envelope: Envelope = serde_json::from_str(&text).map_err(unreadable)?;
     let text = envelope.policy_document.unwrap_or(text);

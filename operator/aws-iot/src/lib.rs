@@ -1,8 +1,8 @@
-//! From policies of AWS IoT Core to MqttAcls. Pure.
+//! Converts AWS IoT Core policies to MqttAcls. Pure.
 //!
-//! An MqttAcl can't say everything that a policy can. Such an Allow is narrowed or left out, and such
-//! a Deny is widened or refused. The [`Report`] names each case. It lists as
-//! [`Wider`](operator_mosquitto::Difference::Wider) the limits that no MqttAcl can impose.
+//! Where an MqttAcl cannot express a statement, an Allow is narrowed or omitted, and a Deny is
+//! widened or rejected. The [`Report`] lists each case. Restrictions that no MqttAcl can enforce
+//! are reported as [`Wider`](operator_mosquitto::Difference::Wider).
 
 mod acls;
 mod arn;
@@ -20,7 +20,7 @@ use operator_mosquitto::Report;
 use acls::Holder;
 use document::Policy;
 
-/// Characters of a policy's name that an object's name keeps. The longest name has 63.
+/// How much of a policy name is kept in an object name, which is limited to 63 characters.
 const NAME_LENGTH_MAX: usize = 50;
 /// The same for a device, whose name gets a number.
 const DEVICE_NAME_LENGTH_MAX: usize = 44;
@@ -28,7 +28,7 @@ const DEVICE_NAME_LENGTH_MAX: usize = 44;
 /// A file with one policy, or with the list of devices.
 #[derive(Clone, Copy, Debug)]
 pub struct PolicyFile<'a> {
-    /// Its name. It names the policy too, unless the content does.
+    /// The file name. Also the policy name, unless the content specifies one.
     pub name: &'a str,
     /// A policy document, or the output of `aws iot get-policy`; UTF-8 or UTF-16.
     pub content: &'a [u8],
@@ -39,7 +39,7 @@ pub struct PolicyFile<'a> {
 pub struct Imported {
     /// The objects, without a namespace.
     pub acls: Vec<MqttAcl>,
-    /// For each policy, the group whose members have its rights.
+    /// For each policy, the group that is granted its permissions.
     pub groups: Vec<String>,
     /// The differences.
     pub report: Report,
@@ -58,10 +58,10 @@ pub struct Error {
 /// What is wrong with a file.
 #[derive(Debug, thiserror::Error)]
 pub enum Problem {
-    /// It is no policy.
-    #[error("{0}: give a policy document, or the output of `aws iot get-policy --output json`")]
+    /// The file is not a policy.
+    #[error("{0}: provide a policy document, or the output of `aws iot get-policy --output json`")]
     Unreadable(String),
-    /// Its language is not the one that AWS IoT Core reads.
+    /// The policy language version is not the one that AWS IoT Core uses.
     #[error("Version must be \"2012-10-17\", because variables are plain text in any other")]
     Version,
     /// A statement is incomplete, or denies something that can't be denied here.
@@ -72,13 +72,13 @@ pub enum Problem {
         /// What to change.
         problem: String,
     },
-    /// It needs more rules than an MqttAcl has.
+    /// The policy exceeds an MqttAcl's rule limit.
     #[error("it has too many resources for one MqttAcl: split the policy")]
     TooLarge,
     /// Its name has no letter or digit.
     #[error("its name has no letter or digit: rename it")]
     Nameless,
-    /// The list of devices is wrong.
+    /// The device list is invalid.
     #[error("{0}")]
     Devices(String),
     /// Two policies would share their objects.
@@ -91,7 +91,7 @@ pub enum Problem {
     },
 }
 
-/// Whether a file is meant as a policy, however broken it may be otherwise.
+/// Whether a file looks like a policy, even a malformed one.
 #[must_use]
 pub fn is_policy(content: &[u8]) -> bool {
     let text = broker_config::text::decode(content.to_vec());
@@ -100,8 +100,8 @@ pub fn is_policy(content: &[u8]) -> bool {
         && (has_key("\"Statement\"") || has_key("\"policyDocument\""))
 }
 
-/// Turns each policy into MqttAcls of `cluster` for a group that is named after the policy. Each
-/// device in the list `devices` gets the rights of its policies under its own name.
+/// Converts each policy to MqttAcls of `cluster` for a group named after the policy. Each device in
+/// `devices` is granted the permissions of its policies under its own name.
 ///
 /// # Errors
 /// The first file that can't be imported.
@@ -146,7 +146,7 @@ fn device_acls(
     for device in device::read(file)? {
         let policy = device.policy(policies, report)?;
         let rights = rights::of(&policy, report)?;
-        // No policy's name has a dot and a number. The number tells `pump_1` from `pump-1`.
+        // No policy name has a dot and a number. The number separates `pump_1` from `pump-1`.
         let name = object_name(&policy.name, DEVICE_NAME_LENGTH_MAX).ok_or(Problem::Nameless)?;
         let number = namesakes.entry(name.clone()).or_default();
         *number += 1;

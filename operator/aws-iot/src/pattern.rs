@@ -1,30 +1,30 @@
-//! From the name in a resource to topics of a rule.
+//! Translates a resource name pattern to ACL topics.
 //!
-//! In a policy `*` is any text and `?` any character, `/` included, while `+` and `#` are plain
-//! characters. So `a/*` does not match `a`, and `topicfilter/a/+` is that one filter.
+//! In a policy, `*` matches any text and `?` any character, including `/`, while `+` and `#` are
+//! literal. So `a/*` does not match `a`, and `topicfilter/a/+` matches only that filter.
 
 use operator_core::policy::check_topic;
 
 /// The longest topic of a rule, in characters.
 const TOPIC_LENGTH_MAX: usize = 512;
-/// All topics of AWS IoT Core. `#` leaves out those that begin with `$`.
+/// All AWS IoT Core topics. `#` does not match topics that start with `$`.
 pub(crate) const EVERYTHING: [&str; 2] = ["#", "$aws/#"];
-/// The variables that stand for the user name.
+/// The variables that map to the username.
 pub(crate) const USER_VARIABLES: [&str; 2] =
     ["${iot:Connection.Thing.ThingName}", "${iot:Certificate.Subject.CommonName}"];
-/// The variable for the client identifier.
+/// The variable for the client ID.
 pub(crate) const CLIENT_VARIABLE: &str = "${iot:ClientId}";
 
-const NEVER_MATCHES: &str = "+ and # are plain characters there, so no topic has this name";
+const NEVER_MATCHES: &str = "AWS treats + and # as plain characters, so no topic matches";
 
-/// How a topic takes part in the rules.
+/// How a rule matches a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Form {
     /// With `match: Pattern`.
     Pattern,
     /// With `match: Literal`.
     Literal,
-    /// `a/%u/#`, but not the `a/%u` that it covers. `Literal` knows no names.
+    /// `a/%u/#`, excluding the parent `a/%u`. `Literal` does not expand placeholders.
     Below,
 }
 
@@ -36,24 +36,24 @@ pub(crate) struct Topics {
     pub(crate) difference: Option<&'static str>,
 }
 
-/// What a name is translated for.
+/// The context in which a name is translated.
 #[derive(Clone, Copy)]
 pub(crate) struct Target {
     /// It is a topic filter, and not a topic.
     pub(crate) is_filter: bool,
-    /// The level that stands for the client identifier, if any may.
+    /// The placeholder to use for the client ID, if one is safe.
     pub(crate) client: Option<&'static str>,
 }
 
 /// One level of a name.
 enum Level {
-    /// A level that a rule can say: text, `%u` or `%c`.
+    /// A level that a rule can express: text, `%u` or `%c`.
     Plain(String),
     /// `*` alone.
     Star,
     /// Such a level, followed by `*`.
     Prefix(String),
-    /// Anything else, and why a rule can't say it.
+    /// Any other level, with the reason why a rule cannot express it.
     Other(&'static str),
 }
 
@@ -70,32 +70,33 @@ fn level(text: &str, target: Target) -> Level {
         return Level::Plain("%u".to_owned());
     }
     if text == CLIENT_VARIABLE {
-        let why = "the policy limits client identifiers, and %c would stand for any";
+        let why = "the policy limits client IDs, but %c would match any";
         return target.client.map_or(Level::Other(why), |client| Level::Plain(client.to_owned()));
     }
     let escapes = [("${*}", "*"), ("${?}", "?"), ("${$}", "$")];
     let bare = escapes.iter().fold(text.to_owned(), |bare, (from, _)| bare.replace(from, "_"));
     if bare.contains("${") {
         return Level::Other(
-            "for a group, a variable must be a whole level, and a name or client identifier. A device in the list of `--devices` gets its own values",
+            "for a group, a variable must be a whole topic level, and a username or client ID. \
+             List a device in `--devices` to substitute its own values",
         );
     }
     if bare.contains(['*', '?']) {
         return Level::Other("MQTT has no wildcard for a part of a level");
     }
     if bare.contains("%u") || bare.contains("%c") {
-        return Level::Other("%u and %c stand for names in a rule");
+        return Level::Other("%u and %c are placeholders in an ACL rule");
     }
     Level::Plain(escapes.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to)))
 }
 
-/// The text with which a resource names just this value.
+/// Escapes a value so that a resource matches it literally.
 pub(crate) fn escaped(value: &str) -> String {
     let each = |c| if matches!(c, '*' | '?' | '$') { format!("${{{c}}}") } else { c.to_string() };
     value.chars().map(each).collect()
 }
 
-/// Puts values in the place of variables. A variable without a value stays.
+/// Substitutes values for variables. Variables without a value are left unchanged.
 pub(crate) fn filled(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
     let (mut done, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once("${")
@@ -134,8 +135,8 @@ impl Topics {
         Self { topics: EVERYTHING.map(|all| (Form::Pattern, all.into())).into(), difference: None }
     }
 
-    /// Everything with at least one more level than `start`. `named` is the form for the filter
-    /// `start/#` if that holds a name.
+    /// Adds all topics at least one level below `start`. `named` is the form for the filter
+    /// `start/#` if it contains a placeholder.
     fn add_below(&mut self, start: &str, target: Target, named: Form) {
         self.topics.push((Form::Pattern, format!("{start}/+/#")));
         if target.is_filter {
@@ -158,12 +159,13 @@ pub(crate) fn allowing(name: &str, target: Target) -> Topics {
             Level::Plain(text) => texts.push(text.as_str()),
             Level::Star if is_last => {}
             Level::Star => {
-                found.difference = Some("a * before the end stands for one level only");
+                found.difference = Some("a * before the end matches one level only");
                 texts.push("+");
             }
             // `pump*` covers `pump` and all below it. Nobody uses a level such as `pump-`.
             Level::Prefix(text) if is_last && text.ends_with(char::is_alphanumeric) => {
-                found.difference = Some("a * in a level no longer continues that level");
+                found.difference =
+                    Some("a * within a level no longer matches the rest of that level");
                 texts.extend([text.as_str(), "#"]);
             }
             Level::Prefix(_) => return Topics::none("MQTT has no wildcard for a part of a level"),
@@ -178,7 +180,7 @@ pub(crate) fn allowing(name: &str, target: Target) -> Topics {
         }
         if !is_plain || has_name(&topic) {
             return Topics::none(
-                "a rule with both + or # and a name or * would allow narrower filters too",
+                "a rule that combines + or # with a placeholder or * would allow narrower filters too",
             );
         }
         found.topics.push((Form::Literal, topic));
@@ -189,7 +191,7 @@ pub(crate) fn allowing(name: &str, target: Target) -> Topics {
     }
     let is_sound = found.topics.iter().all(|(_, topic)| is_valid(topic));
     if !is_sound || found.topics.iter().any(|(_, t)| t.starts_with('$') && !is_of_aws(t)) {
-        return Topics::none("no rule can name this topic");
+        return Topics::none("no ACL rule can express this topic");
     }
     found
 }

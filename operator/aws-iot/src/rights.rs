@@ -1,4 +1,4 @@
-//! What the statements of one policy allow and deny, as topics of rules.
+//! Translates a policy's statements to allowed and denied ACL topics.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::pattern::{Form, Target, Topics, USER_VARIABLES, allowing, denying};
 
 const PUBLISH: &str = "iot:Publish";
 const RETAIN: &str = "iot:RetainPublish";
-/// Each action on messages, the kind of its resources, and its counterpart.
+/// Each messaging action, its resource type, and the equivalent ACL action.
 const ACTIONS: [(&str, &str, RuleAction); 4] = [
     (PUBLISH, "topic", RuleAction::Publish),
     (RETAIN, "topic", RuleAction::Publish),
@@ -24,7 +24,7 @@ const ACTIONS: [(&str, &str, RuleAction); 4] = [
 /// An action on a topic.
 pub(crate) type Right = (Form, RuleAction, String);
 
-/// The rights of one policy.
+/// The permissions of one policy.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     pub(crate) allowed: BTreeSet<Right>,
@@ -56,7 +56,7 @@ struct Translation<'a> {
     /// The names that may be published to, and those where a message may be retained.
     published: BTreeSet<&'a str>,
     retained: BTreeSet<&'a str>,
-    /// The regions and accounts of what is allowed.
+    /// The regions and accounts of the allowed resources.
     accounts: BTreeSet<(&'a str, &'a str)>,
 }
 
@@ -64,7 +64,7 @@ impl<'a> Translation<'a> {
     fn statement(&mut self, statement: &'a Statement) -> Result<(), Problem> {
         let allows = statement.effect == Effect::Allow;
         for action in statement.actions().iter().filter(|action| allows && !is_of_mqtt(action)) {
-            let text = "Left out: these are no actions of MQTT";
+            let text = "Omitted: these are not MQTT actions";
             self.note(Difference::Gap, text, statement, action);
         }
         if !ACTIONS.iter().any(|(action, ..)| statement.covers(action)) {
@@ -74,18 +74,18 @@ impl<'a> Translation<'a> {
             (_, Condition::Nothing) => {}
             (true, Condition::Attached) => self.assume_thing(statement, "IsAttached"),
             (true, Condition::Other) => {
-                let text = "Left out: a rule has no conditions";
+                let text = "Omitted: ACL rules do not support conditions";
                 self.note(Difference::Gap, text, statement, "Condition");
                 return Ok(());
             }
             (false, _) => {
-                let text = "Denies more: a rule has no conditions";
+                let text = "Denies more: ACL rules do not support conditions";
                 self.note(Difference::Gap, text, statement, "Condition");
             }
         }
         let Some(resources) = statement.resources() else {
-            let text = if allows { "Left out" } else { "Denies everything" };
-            let text = format!("{text}: a rule has no exceptions");
+            let text = if allows { "Omitted" } else { "Denies everything" };
+            let text = format!("{text}: ACL rules do not support exceptions");
             self.note(Difference::Gap, &text, statement, "NotResource");
             return if allows { Ok(()) } else { self.resource(statement, "*") };
         };
@@ -95,15 +95,15 @@ impl<'a> Translation<'a> {
     fn resource(&mut self, statement: &Statement, resource: &'a str) -> Result<(), Problem> {
         let Some(arn) = Arn::parse(resource) else {
             return Err(statement.problem(format!(
-                "{resource:?} is no ARN: write arn:aws:iot:REGION:ACCOUNT:topic/NAME, and fill in \
-                 the placeholders of a template"
+                "{resource:?} is not an ARN: use arn:aws:iot:REGION:ACCOUNT:topic/NAME, and fill \
+                 in any template placeholders"
             )));
         };
         let mut is_used = statement.covers(CONNECT) && arn.names("client") != Names::Nothing;
         for (action, kind, counterpart) in ACTIONS.into_iter().filter(|a| statement.covers(a.0)) {
             let names = arn.names(kind);
             is_used |= names != Names::Nothing;
-            let why = "a wildcard or a variable stands in the kind of the resource";
+            let why = "the resource type contains a wildcard or a variable";
             match (statement.effect, names) {
                 (_, Names::Nothing) => {}
                 (Effect::Allow, Names::Matching(name)) => {
@@ -111,7 +111,7 @@ impl<'a> Translation<'a> {
                     self.allow(statement, action, counterpart, name);
                 }
                 (Effect::Allow, Names::Unclear) => {
-                    self.note(Difference::Gap, &format!("Left out: {why}"), statement, resource);
+                    self.note(Difference::Gap, &format!("Omitted: {why}"), statement, resource);
                 }
                 (Effect::Deny, Names::Matching(name)) => self.deny(statement, counterpart, name)?,
                 (Effect::Deny, Names::Unclear) => {
@@ -122,13 +122,13 @@ impl<'a> Translation<'a> {
             }
         }
         if !is_used {
-            let text = "Without effect, as before: no MQTT action of the statement takes this kind";
+            let text = "No effect, as in AWS: no MQTT action of the statement applies to this resource type";
             self.note(Difference::Note, text, statement, resource);
         } else if statement.effect == Effect::Deny
             && statement.covers(RETAIN)
             && !statement.covers(PUBLISH)
         {
-            let text = "Denies more: a rule can't tell retained messages from others";
+            let text = "Denies more: ACL rules cannot distinguish retained messages from others";
             self.note(Difference::Gap, text, statement, resource);
         }
         Ok(())
@@ -136,7 +136,7 @@ impl<'a> Translation<'a> {
 
     fn allow(&mut self, statement: &Statement, action: &str, right: RuleAction, name: &'a str) {
         if action == RETAIN {
-            // Alone it allows nothing.
+            // This action grants nothing on its own.
             self.retained.insert(name);
             return;
         }
@@ -149,7 +149,7 @@ impl<'a> Translation<'a> {
         let target = Target { is_filter: right == RuleAction::Subscribe, client };
         let Topics { topics, difference } = allowing(name, target);
         if let Some(why) = difference {
-            let what = if topics.is_empty() { "Left out" } else { "Allows less" };
+            let what = if topics.is_empty() { "Omitted" } else { "Allows less" };
             let item = format!("{action} {name}");
             self.note(Difference::Gap, &format!("{what}: {why}"), statement, &item);
         }
@@ -175,12 +175,12 @@ impl<'a> Translation<'a> {
             let target = Target { is_filter: right == RuleAction::Subscribe, client: Some(client) };
             let Some(Topics { topics, difference }) = denying(name, target) else {
                 return Err(statement.problem(format!(
-                    "no rule can deny {name:?}: remove this resource, or name a topic that covers it"
+                    "no rule can deny {name:?}: remove this resource, or specify a topic that covers it"
                 )));
             };
             if let Some(why) = difference {
                 let (kind, what) = match topics.is_empty() {
-                    true => (Difference::Note, "Without effect, as before"),
+                    true => (Difference::Note, "No effect, as in AWS"),
                     false => (Difference::Gap, "Denies more"),
                 };
                 self.note(kind, &format!("{what}: {why}"), statement, &format!("{right:?} {name}"));
@@ -191,7 +191,7 @@ impl<'a> Translation<'a> {
         Ok(())
     }
 
-    /// Reports what a rule takes for granted about things and their services.
+    /// Reports a rule's assumptions about things and AWS services.
     fn note_names(&mut self, statement: &Statement, name: &str, topics: &[(Form, String)]) {
         let [_, common_name] = USER_VARIABLES;
         let is_of_user = topics.iter().any(|(_, topic)| topic.contains("%u"));
@@ -199,15 +199,14 @@ impl<'a> Translation<'a> {
             self.assume_thing(statement, name);
         }
         if name.starts_with("$aws/") && statement.effect == Effect::Allow {
-            let text =
-                "Topics below `$aws/` are ordinary ones here: no shadow, job or rule answers";
+            let text = "Topics below `$aws/` are ordinary topics here: no shadow, job or rule service responds";
             self.note(Difference::Gap, text, statement, name);
         }
     }
 
     fn assume_thing(&mut self, statement: &Statement, item: &str) {
-        let text = "There is no registry of things: the user name counts as the thing's name. Each \
-            certificate's common name must be the name of its thing";
+        let text = "There is no thing registry: the username is used as the thing name. Each \
+            certificate's common name must be its thing name";
         self.note(Difference::Wider, text, statement, item);
     }
 
@@ -220,19 +219,19 @@ impl<'a> Translation<'a> {
         let policy = &self.policy.name;
         if !self.retained.contains("*") {
             for name in self.published.difference(&self.retained) {
-                let text = "Whoever may publish may also retain, without `iot:RetainPublish`";
+                let text = "A client that may publish may also retain, without `iot:RetainPublish`";
                 self.report.about(Difference::Wider, text, format!("{policy}: {name}"));
             }
         }
         let allowed = || self.rights.allowed.iter();
         let subscribed = || allowed().filter(|(_, action, _)| *action == RuleAction::Subscribe);
         if subscribed().next().is_some() && subscribed().all(|(.., topic)| topic != "#") {
-            let text = "Whoever may subscribe to a filter may also share it, below `$share/`";
+            let text = "A client that may subscribe to a filter may also use it in a `$share/` subscription";
             self.report.about(Difference::Wider, text, policy);
         }
         if self.accounts.len() > 1 {
             for (region, account) in &self.accounts {
-                let text = "The rights of several regions or accounts all hold in one cluster";
+                let text = "Permissions from several regions or accounts all apply in one cluster";
                 self.report.about(Difference::Wider, text, format!("{policy}: {region} {account}"));
             }
         }

@@ -1,4 +1,4 @@
-//! Imported policies decide requests, through the records that brokers get.
+//! Tests access decisions of imported policies, using the records that brokers receive.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::sync::Arc;
@@ -118,7 +118,7 @@ fn a_thing_gets_its_own_topics_and_no_others() {
     device.decides(Publish, own, "up/pump up/id/a up/other/a cn/id down/pump/a");
     device.decides(Subscribe, "down/pump/# down/pump/+ down/pump/a", "down/pump down/+/a #");
     device.decides(Receive, "down/pump/a", "down/pump/b down/other/a $aws/x");
-    device.says(Wider, &["any client identifier", "common name", "also retain", "$share"]);
+    device.says(Wider, &["any client ID", "common name", "also retain", "$share"]);
     device.says(Gap, &["no shadow"]);
     let admission = Admission::of::<MqttAcl>();
     for acl in &device.imported.acls {
@@ -157,7 +157,7 @@ fn a_star_spans_levels_so_an_allow_is_narrowed_and_a_deny_widened() {
     ]]);
     let denied = "a/x/y/z b/x/1/secret b/x/1/2/secret c/xay pump2 e/x";
     device.decides(Publish, "a/x/z b/y/1 b/x pump pump/a e/*", denied);
-    device.says(Gap, &["Allows less", "a/*/z", "Left out", "c/x?y", "Denies more", "b/x/*/secret"]);
+    device.says(Gap, &["Allows less", "a/*/z", "Omitted", "c/x?y", "Denies more", "b/x/*/secret"]);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn the_client_identifier_opens_no_topic_that_connect_kept_closed() {
     let limited = with("client/sensor-*");
     limited.decides(Publish, "", "a/id a/pump");
     limited.says(Wider, &["client/sensor-*"]);
-    limited.says(Gap, &["limits client identifiers"]);
+    limited.says(Gap, &["limits client IDs"]);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn the_client_identifier_stands_for_each_listed_one_that_may_connect() {
     ]);
     device.decides(Publish, "a/north/x a/south/x", "a/id/x a/pump/x a/lost/x a/south/secret");
     device.decides(Subscribe, "b-north/#", "b-id/# b-north/x");
-    device.says(Wider, &["all listed client identifiers"]);
+    device.says(Wider, &["all listed client IDs"]);
 }
 
 fn pump(more: Value) -> Value {
@@ -258,7 +258,7 @@ fn a_listed_device_gets_the_topics_of_its_certificate_and_thing() {
     );
     let locked_out = with(json!({"clientId": "stranger"}));
     locked_out.decides(Publish, "", "0af3/x id/stranger");
-    locked_out.says(Gap, &["none of its client identifiers"]);
+    locked_out.says(Gap, &["none of the device's client IDs"]);
 }
 
 #[test]
@@ -275,10 +275,10 @@ fn a_wrong_list_of_devices_is_refused_by_name() {
     let policy = document(&[statement("Allow", "Connect", "*")]);
     let files = [PolicyFile { name: "one", content: policy.as_bytes() }];
     for (list, part) in [
-        (json!({}), "give a JSON array"),
+        (json!({}), "provide a JSON array"),
         (json!([pump(json!({"policy": []}))]), "unknown field `policy`"),
         (json!([pump(json!({"policies": ["one", "strict"]}))]), "\"strict\": import that too"),
-        (json!([pump(json!({"name": ""}))]), "give a name"),
+        (json!([pump(json!({"name": ""}))]), "the name must have"),
         (json!([pump(json!({})), pump(json!({}))]), "twice"),
     ] {
         let text = list.to_string();
@@ -343,16 +343,16 @@ fn a_file_that_is_no_sound_policy_is_refused_by_name() {
     };
     let many: Vec<String> = (0..2100).map(|number| format!("topic/{number}")).collect();
     for (text, part) in [
-        (String::new(), "no JSON object"),
+        (String::new(), "not a JSON object"),
         ("{\"Statement\": [".to_owned(), "line 1"),
         ("{}".to_owned(), "missing field `Statement`"),
         (one("7"), "one value or a list"),
         (one(r#"{"Effect": "allow"}"#), "expected `Allow` or `Deny`"),
         (one(r#"{"Effect": "Deny", "Effect": "Allow"}"#), "duplicate field `Effect`"),
         (one(r#"{"Effect": "Allow", "Conditon": {}}"#), "unknown field `Conditon`"),
-        (one(r#"{"Effect": "Deny", "Action": "*"}"#), "statement 1: give it either Resource"),
+        (one(r#"{"Effect": "Deny", "Action": "*"}"#), "statement 1: specify either Resource"),
         (one("[]").replace("2012", "2008"), "Version must be"),
-        (denying("topic/a"), r#"statement 1 "S": "topic/a" is no ARN"#),
+        (denying("topic/a"), r#"statement 1 "S": "topic/a" is not an ARN"#),
         (denying("arn:aws:iot:${AWS::Region}:${AWS::AccountId}:topic/a"), "placeholders"),
         (denying(&format!("{ARN}topicfilter/$share/*")), "no rule can deny"),
         (document(&[statement("Allow", "Publish", &many.join(" "))]), "split the policy"),
@@ -413,7 +413,7 @@ proptest! {
         let written: Vec<_> = written.collect();
         let device = Device::with(&written.iter().map(Vec::as_slice).collect::<Vec<_>>());
         let gaps = device.imported.report.list(Gap, 99);
-        let is_exact = ["Left out", "Allows less", "Denies"].iter().all(|gap| !gaps.contains(gap));
+        let is_exact = ["Omitted", "Allows less", "Denies"].iter().all(|gap| !gaps.contains(gap));
         let any = |effect: bool, name: &str| {
             policies.iter().flatten().any(|(allows, glob)| {
                 let glob = glob.replace("THING", "pump").replace("${iot:ClientId}", "id");

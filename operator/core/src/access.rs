@@ -1,5 +1,4 @@
-//! Roles of Kubernetes users in the brokers' admin API: the request for a personal certificate, the
-//! questions to RBAC, and the verdict.
+//! Admin API login for Kubernetes users: certificate signing requests, RBAC checks and denials.
 
 use std::time::Duration;
 
@@ -15,16 +14,16 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::cluster::ClusterNames;
 
-/// The `signerName` of the requests that the operator answers.
+/// The `signerName` of the requests that the operator signs.
 pub const SIGNER: &str = "mqtt.dunlin.io/admin-api";
-/// The label of a request that names the cluster's namespace.
+/// The request label with the cluster's namespace.
 pub const NAMESPACE_LABEL: &str = "mqtt.dunlin.io/namespace";
-/// The label of a request that names the cluster.
+/// The request label with the cluster's name.
 const CLUSTER_LABEL: &str = "mqtt.dunlin.io/cluster";
 /// Selects the ClusterRole that the chart installs together with the signer.
 pub const LOGIN_ROLE_SELECTOR: &str = "mqtt.dunlin.io/login=true";
 
-/// A right that RBAC has withdrawn lasts at most this long.
+/// The maximum certificate lifetime, which bounds access after RBAC revokes it.
 const LIFETIME_MAX: Duration = Duration::from_hours(1);
 
 /// The reasons why a user gets no certificate.
@@ -32,32 +31,32 @@ const LIFETIME_MAX: Duration = Duration::from_hours(1);
 pub enum Denial {
     /// RBAC grants no role.
     #[error(
-        "RBAC gives you no role for this cluster: you need the verb `use` on mqttclusters/viewer, \
+        "RBAC grants you no role for this cluster: you need the verb `use` on mqttclusters/viewer, \
          mqttclusters/operator or mqttclusters/administrator (docs/reference/admin-api.md)"
     )]
     NoRole,
-    /// Brokers could not read the name.
-    #[error("your user name has control characters or exceeds {COMMON_NAME_BYTES_MAX} bytes")]
+    /// Brokers would reject the username.
+    #[error("your username contains control characters or exceeds {COMMON_NAME_BYTES_MAX} bytes")]
     UnusableName,
-    /// The cluster is missing, or has no authority yet.
+    /// The cluster does not exist, or has no CA yet.
     #[error("the operator has no certificate authority for this cluster: see the cluster's status")]
     NoAuthority,
     /// The feature level is unknown.
-    #[error("no broker answers the operator, so only administrators get a certificate")]
+    #[error("the operator cannot reach any broker, so only administrators get a certificate")]
     NoBrokerAnswers,
-    /// A broker would take the holder for an administrator.
+    /// An older broker would treat the holder as an administrator.
     #[error(
         "only administrators get a certificate below feature level {}: upgrade the cluster \
          (spec.version)",
         AdminRole::FEATURE_LEVEL
     )]
     BrokersTooOld,
-    /// The request or the authority is damaged.
+    /// The request or the CA is malformed.
     #[error("{0}")]
     NotSigned(String),
 }
 
-/// The object by which a user asks for a certificate. `pem` is a PKCS#10 request.
+/// Builds a user's CertificateSigningRequest. `pem` is a PKCS#10 request.
 #[must_use]
 pub fn request(namespace: &str, cluster: &str, pem: &str) -> CertificateSigningRequest {
     let labels = [(NAMESPACE_LABEL, namespace), (CLUSTER_LABEL, cluster)];
@@ -77,7 +76,7 @@ pub fn request(namespace: &str, cluster: &str, pem: &str) -> CertificateSigningR
     }
 }
 
-/// The chain of certificates, or the message of the refusal. `None` while the request is open.
+/// The certificate chain or the denial message; `None` while the request is pending.
 #[must_use]
 pub fn outcome(request: &CertificateSigningRequest) -> Option<Result<&[u8], &str>> {
     let status = request.status.as_ref()?;
@@ -88,7 +87,7 @@ pub fn outcome(request: &CertificateSigningRequest) -> Option<Result<&[u8], &str
     }
 }
 
-/// The sender of an open request. The API server vouches for its name and groups.
+/// The sender of a pending request, as authenticated by the API server.
 #[derive(Debug, Clone, Copy)]
 pub struct Applicant<'a> {
     /// The namespace of the cluster.
@@ -99,7 +98,7 @@ pub struct Applicant<'a> {
 }
 
 impl<'a> Applicant<'a> {
-    /// `None` if the request is answered, is for another signer, or names no cluster.
+    /// `None` if the request is complete, is for another signer, or specifies no cluster.
     #[must_use]
     pub fn of(request: &'a CertificateSigningRequest) -> Option<Self> {
         let (labels, spec) = (request.metadata.labels.as_ref()?, &request.spec);
@@ -124,10 +123,10 @@ impl<'a> Applicant<'a> {
         wish.map_or(LIFETIME_MAX, Duration::from_secs).min(LIFETIME_MAX)
     }
 
-    /// The questions to the API server, each with the role that a yes gives. The highest is first.
+    /// The access reviews to run, each with the role that it grants, highest role first.
     #[must_use]
     pub fn reviews(&self) -> Vec<(AdminRole, SubjectAccessReview)> {
-        // A reader of this Secret is an administrator already, but one without a name.
+        // Anyone who can read this Secret already has anonymous administrator access.
         let secret = ResourceAttributes {
             verb: Some("get".to_owned()),
             resource: Some("secrets".to_owned()),
@@ -162,14 +161,14 @@ impl<'a> Applicant<'a> {
     }
 }
 
-/// Checks that the brokers keep a certificate to its role. Each broker that answers gives the
-/// feature level that it knows, and that of its cluster.
+/// Checks that the brokers enforce a certificate's role. `levels` has the supported feature level
+/// and the cluster's level, as reported by each reachable broker.
 ///
 /// # Errors
 /// [`Denial::NoBrokerAnswers`], [`Denial::BrokersTooOld`].
 pub fn check_levels(levels: &[(u32, u32)]) -> Result<(), Denial> {
     let known = levels.iter().map(|(known, _)| *known).min();
-    // A broker that is joining has not heard of the cluster's level yet.
+    // A joining broker has not yet received the cluster's feature level.
     let reached = levels.iter().map(|(_, reached)| *reached).max();
     match known.min(reached) {
         None => Err(Denial::NoBrokerAnswers),

@@ -7,22 +7,22 @@ use crate::condition::{Finding, set_conditions, stall};
 use crate::policy::{AclFacts, Enforcement, Problem};
 use crate::user::status::enforced;
 
-/// What the status of an MqttAcl is made from.
+/// The inputs for an MqttAcl's status.
 #[derive(Clone, Debug)]
 pub struct AclStatusInput<'a> {
-    /// The object; its own status is not looked at.
+    /// The object. Its `status` field is ignored.
     pub acl: &'a MqttAcl,
-    /// Its status until now.
+    /// The previous status.
     pub before: Option<&'a MqttAclStatus>,
-    /// What the policy's compilation says; `None` before the first one.
+    /// The result of policy compilation; `None` before the first compilation.
     pub facts: Option<&'a AclFacts>,
-    /// How far the brokers are.
+    /// Whether the brokers enforce the ACL.
     pub enforcement: &'a Enforcement,
     /// The time.
     pub now: Timestamp,
 }
 
-/// The status of an MqttAcl where it is another than before.
+/// The new status of an MqttAcl; `None` if it is unchanged.
 #[must_use]
 pub fn changed(input: &AclStatusInput<'_>) -> Option<MqttAclStatus> {
     let status = status(input);
@@ -41,7 +41,7 @@ pub fn refused(
     status(&AclStatusInput { acl, before, facts, enforcement: &problem.into(), now })
 }
 
-/// Whether nothing is wrong, and only the brokers don't enforce it yet.
+/// Whether the ACL is valid and only awaits enforcement by the brokers.
 #[must_use]
 pub fn waits_for_brokers(input: &AclStatusInput<'_>) -> bool {
     input.facts.is_some_and(|facts| facts.problems.is_empty())
@@ -81,7 +81,7 @@ pub fn status(input: &AclStatusInput<'_>) -> MqttAclStatus {
 fn compiled(input: &AclStatusInput<'_>) -> Finding {
     let type_ = "Compiled";
     let Some(facts) = input.facts else {
-        let message = "the cluster's policy was not compiled with it yet";
+        let message = "not yet compiled into the cluster's access policy";
         return Finding::new(type_, false, "NotCompiled", message);
     };
     match facts.problems.first() {

@@ -3,19 +3,19 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-/// Whether a condition holds.
+/// The status of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It does.
+    /// The condition is met.
     True,
-    /// It doesn't.
+    /// The condition is not met.
     False,
-    /// Nobody can tell now.
+    /// The status cannot be determined.
     Unknown,
 }
 
 impl Verdict {
-    /// As Kubernetes writes it.
+    /// The value in the Kubernetes API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -32,16 +32,16 @@ impl From<bool> for Verdict {
     }
 }
 
-/// One condition as it is found now.
+/// A newly evaluated condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The condition, such as `Ready`.
     pub type_: &'static str,
-    /// Whether it holds.
+    /// The status.
     pub verdict: Verdict,
-    /// Why, as one word in CamelCase.
+    /// The reason, in CamelCase.
     pub reason: String,
-    /// Why, in words, and what to change where something can be changed.
+    /// The human-readable cause, with a remedy if there is one.
     pub message: String,
 }
 
@@ -57,17 +57,17 @@ impl Finding {
     }
 }
 
-/// The condition by which Flux and Argo CD tell a failure from a wait. It is there only while it is True.
+/// The condition that Flux and Argo CD use to distinguish failure from progress. It is present only
+/// while True.
 pub const STALLED: &str = "Stalled";
 
 /// The longest message that Kubernetes accepts in a condition, in bytes.
 const MESSAGE_LENGTH_MAX: usize = 32_768;
 
-/// Writes what was found into the conditions, about one generation of the object.
+/// Updates the conditions for one generation of the object.
 ///
-/// `lastTransitionTime` moves only when a condition's status does, so that writing the same
-/// findings again changes nothing. Conditions that were not looked at stay as they are, but
-/// a new `Ready` ends [`STALLED`].
+/// `lastTransitionTime` changes only with a condition's status, so the update is idempotent. Other
+/// conditions are kept, except that setting `Ready` removes [`STALLED`].
 pub fn set_conditions(
     conditions: &mut Vec<Condition>,
     findings: &[Finding],
@@ -104,7 +104,7 @@ pub fn set_conditions(
     }
 }
 
-/// Says that what `Ready` reports is a failure, not a wait. It does nothing unless `Ready` is False.
+/// Marks the object as failed rather than progressing. Does nothing unless `Ready` is False.
 pub fn stall(conditions: &mut Vec<Condition>) {
     conditions.retain(|condition| condition.type_ != STALLED);
     let ready =
@@ -116,7 +116,7 @@ pub fn stall(conditions: &mut Vec<Condition>) {
     }));
 }
 
-/// Whether [`stall`] holds.
+/// Whether [`stall`] has marked the object.
 #[must_use]
 pub fn is_stalled(conditions: &[Condition]) -> bool {
     conditions.iter().any(|condition| condition.type_ == STALLED && condition.status == "True")

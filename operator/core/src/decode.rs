@@ -14,7 +14,8 @@ use serde_json::{Error, Result, Value, json};
 pub const DEPTH_MAX: usize = 120;
 /// Lists the dropped fields, in memory only. No stored annotation has a space in its key.
 const DROPPED: &str = "unreadable fields";
-/// After so many single values, whole fields of the spec or status are dropped. Each costs a parse.
+/// After this many dropped values, whole spec or status fields are dropped. Each drop costs a
+/// parse.
 const DROPS_MAX: usize = 32;
 
 /// Why the spec of a decoded object is unreadable, and what to do; `None` if it is complete.

@@ -1,8 +1,8 @@
-//! What the operator decides: whether a resource makes sense, which objects it needs, what it
-//! compiles to, which step comes next and what its status says.
+//! The operator's decision logic: validation, Kubernetes objects, policy compilation, planners and
+//! statuses.
 //!
-//! Everything here is pure: no client, no clock, no randomness; what was observed, the time and
-//! random bytes are passed in. Kubernetes and the local platform use the same functions.
+//! Everything here is pure: the observed state, the time and random bytes are parameters.
+//! Kubernetes and local mode use the same functions.
 
 pub mod access;
 pub mod acl_status;

@@ -1,4 +1,4 @@
-//! Whether an object is as it was built, though the API server gives it back in a form of its own. Pure.
+//! Detects drift between built and live objects, ignoring API server normalisation. Pure.
 
 use operator_api::measure;
 use serde_json::{Number, Value};
@@ -9,9 +9,9 @@ const QUANTITIES: [&str; 6] =
 /// Fields that mean `true` where they are missing.
 const TRUE_BY_DEFAULT: [&str; 2] = ["allowPrivilegeEscalation", "automountServiceAccountToken"];
 
-/// The first built field that the live object does not have, as `.spec.replicas`; `None` when it has them all.
+/// The path of the first built field that differs in the live object, such as `.spec.replicas`.
 ///
-/// What the live one has beside them is no difference, but for items of lists.
+/// Extra fields in the live object are ignored, but extra list items are not.
 #[must_use]
 pub fn difference(live: &Value, built: &Value) -> Option<String> {
     differing(live, built, false)
@@ -19,7 +19,7 @@ pub fn difference(live: &Value, built: &Value) -> Option<String> {
 
 fn differing(live: &Value, built: &Value, is_quantity: bool) -> Option<String> {
     match (live, built) {
-        // No value is no wish.
+        // A null value places no constraint.
         (_, Value::Null) => None,
         (Value::Object(live), Value::Object(built)) => built.iter().find_map(|(key, built)| {
             let is_quantity = is_quantity || QUANTITIES.contains(&&**key);
@@ -39,7 +39,7 @@ fn differing(live: &Value, built: &Value, is_quantity: bool) -> Option<String> {
     }
 }
 
-/// Whether the API server leaves out a field with this value.
+/// Whether the API server omits a field with this value.
 fn is_left_out(key: &str, value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -75,7 +75,7 @@ fn quantity(value: &Value) -> Option<i128> {
     }
 }
 
-/// What of a live object is compared with the built one: while this stays, so does the difference.
+/// The compared part of a live object. The difference can change only if this does.
 #[must_use]
 pub fn compared(live: &Value, built: &Value) -> Value {
     match (live, built) {

@@ -1,4 +1,4 @@
-//! What of a new status is worth an Event, and how many Events there may be. Pure.
+//! Derives Kubernetes Events from status changes, and rate-limits them. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use operator_api::{Condition, MqttAclStatus, MqttUserStatus};
 use crate::expiry::CERTIFICATE_RENEWED;
 use crate::kinds::{QUEUE_HAS_ROOM, Status};
 
-/// Events about single objects that a cluster's users and rules may cause at once.
+/// The burst limit for Events on a cluster's individual users and rules.
 const BURST: f64 = 50.0;
-/// How many more a second.
+/// The sustained limit, in Events per second.
 const PER_SECOND: f64 = 0.2;
 
-/// Reasons why something is not ready that pass by themselves, so that nobody must act.
+/// Transient reasons for not being ready, which require no action.
 const PASSING: [&str; 9] = [
     "CertificatePending",
     "ModulePending",
@@ -26,18 +26,18 @@ const PASSING: [&str; 9] = [
     "NoRecord",
 ];
 
-/// What is to be said of an object.
+/// An Event about an object's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct News {
-    /// Whether somebody must act.
+    /// Whether action is required.
     pub is_problem: bool,
-    /// The reason of its condition Ready.
+    /// The reason of the object's `Ready` condition.
     pub reason: String,
-    /// What happened, in words.
+    /// The Event's message.
     pub note: String,
 }
 
-/// What of a status decides whether there are news.
+/// The parts of a status that determine its Events.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Said<'a> {
     conditions: &'a [Condition],
@@ -73,7 +73,7 @@ impl<'a> Said<'a> {
         self.conditions.is_empty()
     }
 
-    /// A crowded queue, or a certificate near its end.
+    /// The condition for a nearly full queue or an expiring certificate.
     fn warning(&self) -> Option<&'a Condition> {
         let types = [QUEUE_HAS_ROOM, CERTIFICATE_RENEWED];
         self.conditions.iter().find(|one| types.contains(&&*one.type_) && one.status == "False")
@@ -84,8 +84,8 @@ impl<'a> Said<'a> {
     }
 }
 
-/// What an object's new status is worth saying: that a problem came or went, and that a generation
-/// is enforced for the first time. What is only on its way is not.
+/// The Event for a status change: a problem appeared or cleared, or a generation is enforced for
+/// the first time. Transient states cause none.
 #[must_use]
 pub fn news(before: Said<'_>, after: Said<'_>) -> Option<News> {
     if let Some(warning) = after.warning()
@@ -118,8 +118,8 @@ fn is_problem(ready: &Condition) -> bool {
     ready.status != "True" && !PASSING.contains(&ready.reason.as_str())
 }
 
-/// How many Events about single objects may still be written: some at once, more as time passes,
-/// so that ten thousand new users are not ten thousand Events.
+/// A token bucket for per-object Events, so that ten thousand new users do not cause ten thousand
+/// Events.
 #[derive(Clone, Debug)]
 pub struct EventBudget {
     left: f64,
@@ -132,13 +132,13 @@ impl Default for EventBudget {
 }
 
 impl EventBudget {
-    /// Notes that time has passed.
+    /// Adds tokens for the elapsed time.
     pub fn refill(&mut self, elapsed: Duration) {
         self.left = (self.left + elapsed.as_secs_f64() * PER_SECOND).min(BURST);
     }
 
-    /// Divides the news of a pass, each with the name of its object, into those that are told
-    /// one by one, problems first, and sums of the others, by reason, for the cluster's object.
+    /// Splits a reconcile's Events into individual ones, problems first, and per-reason summaries
+    /// of the rest for the MqttCluster.
     pub fn divide<T>(&mut self, news: Vec<(T, News)>, name: fn(&T) -> String) -> Divided<T> {
         let mut divided = Divided { single: Vec::new(), sums: Vec::new() };
         let (problems, others): (Vec<_>, Vec<_>) =
@@ -161,7 +161,7 @@ impl EventBudget {
             .into_iter()
             .map(|((is_good, reason), (count, example))| News {
                 is_problem: !is_good,
-                // A reason of its own: the cluster has Events about itself, too.
+                // A distinct reason, to separate summaries from the cluster's own Events.
                 reason: format!("Many{reason}"),
                 note: format!("{count} users and rules, {example}"),
             })
@@ -170,12 +170,12 @@ impl EventBudget {
     }
 }
 
-/// News, divided by how they are told.
+/// Events split into individual ones and summaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divided<T> {
-    /// Each by an Event on its object.
+    /// Events on individual objects.
     pub single: Vec<(T, News)>,
-    /// Each by an Event on the cluster's object, problems first.
+    /// Summary Events on the MqttCluster, problems first.
     pub sums: Vec<News>,
 }
 

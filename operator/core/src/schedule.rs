@@ -5,32 +5,32 @@ use croner::parser::{CronParser, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// A cron expression of five fields in a time zone. It fires at some time.
+/// A five-field cron expression in a time zone, known to fire at least once.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
 }
 
-/// Why a text is no schedule.
+/// Why a schedule is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScheduleError {
     /// The expression can't be read.
     #[error(
-        "{expression:?} is no cron schedule ({cause}): write minute, hour, day of month, month and \
-         day of week, as in \"0 3 * * *\""
+        "{expression:?} is not a cron schedule ({cause}): write minute, hour, day of month, month \
+         and day of week, as in \"0 3 * * *\""
     )]
     Malformed {
         /// The user's text.
         expression: String,
-        /// The parser's complaint.
+        /// The parser's error.
         cause: String,
     },
     /// No date matches, as with 30 February.
     #[error("the schedule {0:?} never fires: choose a day that its month has")]
     NeverFires(String),
     /// The time zone database has no such name.
-    #[error("{0:?} is no time zone: use an IANA name, such as Europe/Berlin or UTC")]
+    #[error("{0:?} is not a time zone: use an IANA name, such as Europe/Berlin or UTC")]
     UnknownZone(String),
 }
 
@@ -89,7 +89,7 @@ mod tests {
         for (expression, zone, advice) in [
             ("0 3 30 2 *", None, "never fires"),
             ("nightly", None, "as in \"0 3 * * *\""),
-            ("0 0 3 * * *", None, "is no cron schedule"),
+            ("0 0 3 * * *", None, "is not a cron schedule"),
             ("0 3 * * *", Some("Berlin"), "Europe/Berlin"),
         ] {
             let message = Schedule::parse(expression, zone).unwrap_err().to_string();

@@ -1,5 +1,5 @@
-//! The examples of README.md and docs/: manifests are admitted and make sense, configuration has no unknown key, and rights are
-//! decided as the tables of docs/start/access-control.md say.
+//! Tests of the examples in README.md and docs/: manifests are valid, configuration has no unknown
+//! keys, and ACL decisions match the tables in docs/start/access-control.md.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// README.md and the pages in the folders of docs/, each with its text.
+/// README.md and the pages in the subdirectories of docs/, each with its text.
 fn pages() -> Vec<(PathBuf, String)> {
     let entries = |folder| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let docs = entries(root().join("docs")).filter(|path| path.is_dir()).flat_map(entries);

@@ -1,11 +1,11 @@
-//! Why nothing is imported or exported.
+//! Import and export errors.
 
 use broker_mosquitto::{DatabaseError, Faults};
 
-/// Why nothing is imported or exported. Each message says what to do.
+/// An import or export error. Each message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Lines of Mosquitto's files are wrong.
+    /// Mosquitto's files contain invalid lines.
     #[error(transparent)]
     Lines(#[from] Faults),
     /// A file is missing or of another kind.
@@ -21,30 +21,30 @@ pub enum Error {
     Database {
         /// The file.
         path: String,
-        /// Why.
+        /// The cause.
         problem: DatabaseError,
     },
-    /// The authority can't sign the cluster's certificates.
+    /// The CA cannot sign the cluster's certificates.
     #[error(
-        "the certificate authority can't be used: {reason}. --ca-certificate takes a root, and --ca-key \
-         its key as `openssl pkcs8 -topk8 -nocrypt` writes it"
+        "cannot use the CA: {reason}. --ca-certificate requires a root certificate, and --ca-key \
+         its key as written by `openssl pkcs8 -topk8 -nocrypt`"
     )]
     Authority {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The operator would refuse the manifests.
-    #[error("the operator would refuse {object}: {reason}")]
+    #[error("the operator would reject {object}: {reason}")]
     Refused {
         /// Kind and name.
         object: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The state can't be read or written.
     #[error("the backup: {reason}")]
     Backup {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }

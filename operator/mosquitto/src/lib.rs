@@ -1,8 +1,8 @@
-//! From Mosquitto's files to manifests and a backup ([`import`]), and back ([`export`]).
+//! Converts Mosquitto's files to manifests and a backup ([`import`]), and back ([`export`]).
 //!
-//! Pure, except for the random numbers of new keys. Both directions go through the records of a policy,
-//! and name each difference in a [`Report`]. A rule without an exact counterpart grants less where that
-//! is possible.
+//! Pure, except for key generation. Both directions use policy records as the intermediate form,
+//! and list each difference in a [`Report`]. Where possible, a rule without an exact equivalent
+//! grants less.
 
 mod error;
 mod export;

@@ -1,4 +1,4 @@
-//! One cluster with its users, rules and Secrets.
+//! The manifests of one cluster, with its users, ACLs and Secrets.
 
 use std::collections::BTreeMap;
 
@@ -26,11 +26,11 @@ const ITERATIONS: u32 = 101;
 pub struct Manifests {
     /// The cluster.
     pub cluster: MqttCluster,
-    /// Users; those of other clusters are passed over.
+    /// Users; those of other clusters are ignored.
     pub users: Vec<MqttUser>,
-    /// Rules; those of other clusters are passed over.
+    /// ACLs; those of other clusters are ignored.
     pub acls: Vec<MqttAcl>,
-    /// Sinks, rules and bridges; those of other clusters are passed over.
+    /// Sinks, rules and bridges; those of other clusters are ignored.
     pub integrations: Vec<Object>,
     /// Secrets by name.
     pub secrets: BTreeMap<String, SecretData>,
@@ -49,7 +49,7 @@ impl Manifests {
         self.cluster.metadata.namespace.as_deref().unwrap_or("default")
     }
 
-    /// The policy that the operator makes of them. Known passwords get hashes that Mosquitto reads.
+    /// Compiles the policy as the operator would. Known passwords get Mosquitto-compatible hashes.
     #[must_use]
     pub fn compile(&self) -> CompiledPolicy {
         let input = |user| UserInput { user, credential: self.credential(user) };

@@ -1,13 +1,13 @@
-//! The differences between the two brokers, for a person to read. It holds no secrets.
+//! The migration report: differences between the two brokers. It contains no secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kind of a difference, the most urgent first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Difference {
-    /// Somebody may do more than before.
+    /// A client has more access than before.
     Wider,
-    /// Something is not carried over, so somebody may miss it.
+    /// A feature or some data is not migrated.
     Gap,
     /// Anything else.
     Note,
@@ -22,12 +22,12 @@ pub struct Report {
 }
 
 impl Report {
-    /// Notes a difference.
+    /// Records a difference.
     pub fn add(&mut self, kind: Difference, text: impl Into<String>) {
         self.findings.entry(kind).or_default().entry(text.into()).or_default();
     }
 
-    /// Notes that a difference concerns `item`.
+    /// Records a difference that concerns `item`.
     pub fn about(&mut self, kind: Difference, text: &str, item: impl ToString) {
         let items = self.findings.entry(kind).or_default().entry(text.to_owned()).or_default();
         items.insert(item.to_string().replace(char::is_control, "?"));

@@ -1,4 +1,4 @@
-//! The clients of a policy and their roles, as lists.
+//! Lists the clients of a policy and their roles.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! `%u` and `%c` in the topics of rules.
+//! Helpers for the `%u` and `%c` placeholders in ACL topics.
 
-/// Whether the text holds `%u` or `%c`.
+/// Whether the text contains `%u` or `%c`.
 pub(crate) fn has_name(text: &str) -> bool {
     text.contains("%u") || text.contains("%c")
 }

@@ -1,4 +1,4 @@
-//! An authority below a root that devices trust already.
+//! Creates a cluster's CAs under an existing root that devices already trust.
 
 use jiff::Timestamp;
 
@@ -7,22 +7,22 @@ use crate::certificate::{first_certificate, is_signed_by, parse, read_pair};
 use crate::signing::Signer;
 use crate::{PkiError, Purpose, SecretData, given_authority};
 
-/// A root that somebody else made.
+/// An external root CA.
 #[derive(Clone, Copy)]
 pub struct ForeignRoot<'a> {
     /// Its certificate, PEM.
     pub certificate: &'a [u8],
     /// Its key, PEM of PKCS#8.
     pub key: &'a [u8],
-    /// Whether it signed certificates of clients that must stay valid. It then takes the place of the
-    /// client intermediate, so its key is in the result.
+    /// Whether it signed client certificates that must stay valid. If so, it serves as the client
+    /// intermediate, and the result includes its key.
     pub signs_clients: bool,
 }
 
-/// Signs new intermediates with the root. Gives the Secret that [`given_authority`] reads.
+/// Signs new intermediates with the root. Returns the Secret that [`given_authority`] reads.
 ///
 /// # Errors
-/// In words, why the root can't be used.
+/// A message that explains why the root is unusable.
 pub fn adopt_root(
     root: ForeignRoot<'_>,
     cluster_name: &str,

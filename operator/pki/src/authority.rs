@@ -1,4 +1,4 @@
-//! The authority of a cluster: the CAs that issue, and during a rotation the next and the old ones.
+//! A cluster's CA set: the issuing CAs and, during a rotation, the next and the retired CAs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,10 @@ use crate::layout::{self, Keys};
 use crate::purpose::Purpose;
 use crate::retired::Retired;
 
-/// What is wanted of an authority.
+/// Parameters for creating a cluster's CAs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuthorityRequest {
-    /// The cluster's name; stands in the subjects, so that a person can tell authorities apart.
+    /// The cluster's name, included in the subjects to distinguish the CAs of different clusters.
     pub cluster_name: String,
 }
 
@@ -26,13 +26,13 @@ pub struct AuthorityRequest {
 /// key ([`Authority::without_keys`]) keeps the leaves that are there and issues none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authority {
-    /// The CAs that issue.
+    /// The issuing CAs.
     pub(crate) current: Hierarchy,
-    /// Those that are trusted and issue nothing yet. It may share CAs with `current`.
+    /// CAs that are trusted but not yet issuing. May overlap with `current`.
     pub(crate) next: Option<Hierarchy>,
-    /// Those that are trusted and issue nothing any more, oldest first.
+    /// CAs that are trusted but no longer issuing, oldest first.
     pub(crate) retired: Vec<Retired>,
-    /// Rises with each change that is stored; 0 for an own authority that was never rotated.
+    /// Incremented by each stored change; 0 for an operator-managed CA that was never rotated.
     pub(crate) revision: u64,
 }
 
@@ -54,7 +54,7 @@ impl Authority {
         &self.current.intermediate(purpose).certificate
     }
 
-    /// What a device needs to check a broker (`ca.crt`): the old, current and next roots, PEM.
+    /// The bundle that devices verify brokers with (`ca.crt`): old, current and next roots, PEM.
     #[must_use]
     pub fn root_bundle_pem(&self) -> String {
         self.bundle(ROOT, |hierarchy| &hierarchy.root)
@@ -80,8 +80,8 @@ impl Authority {
         joined(all)
     }
 
-    /// What follows a leaf of `purpose` in its file, PEM. Only the brokers' certificate for clients
-    /// is checked up to a root, so only it carries the whole path, and the paths to old roots.
+    /// The chain appended to a leaf of `purpose`, PEM. Only the server certificate is verified up
+    /// to a root, so only it includes the full path and the paths to old roots.
     #[must_use]
     pub fn chain_pem(&self, purpose: Purpose) -> String {
         let mut chain = vec![self.trust_anchor_pem(purpose)];
@@ -110,26 +110,26 @@ impl Authority {
         all.chain(old.map(|old| &old.ca)).filter_map(pair).collect()
     }
 
-    /// Changes whenever the Secrets of users must.
+    /// A marker that changes whenever the users' Secrets need updating.
     #[must_use]
     pub fn mark_for_users(&self) -> String {
         self.root_bundle_pem() + self.trust_anchor_pem(Purpose::Client)
     }
 
-    /// Whether it is the operator's own, and no rotation was ever asked for.
+    /// Whether the CAs are operator-managed and no rotation was ever requested.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.revision == 0 && self.current.counters == Counters::default()
     }
 
-    /// Whether the user brought the intermediates, so that others may issue with them too.
+    /// Whether the intermediates are external, so that others may issue from them too.
     #[must_use]
     pub fn has_foreign_intermediates(&self) -> bool {
         self.current.root.key.is_none() && self.current.signer.is_none()
     }
 
-    /// The CAs that issue, PEM, without keys: `root.crt`, `<purpose>.crt` for each purpose, and
-    /// `chain.crt` if anything stands between them. Nothing in it is secret.
+    /// The issuing CAs' public certificates, PEM: `root.crt`, `<purpose>.crt` for each purpose, and
+    /// `chain.crt` if there are CAs in between.
     #[must_use]
     pub fn certificates(&self) -> BTreeMap<String, String> {
         let all =
@@ -138,20 +138,20 @@ impl Authority {
         all.chain(chain.map(|chain| (layout::CHAIN.to_owned(), chain.clone()))).collect()
     }
 
-    /// What is left of an authority whose keys can't be used, from what
-    /// [`Authority::certificates`] gave, or from the entries of its Secret: leaves that it signed
-    /// are recognised and kept, none is issued.
+    /// Builds a keyless CA set from [`Authority::certificates`] or from the CA Secret's entries. It
+    /// recognises and keeps existing leaves, but cannot issue any.
     ///
     /// # Errors
-    /// [`PkiError::AuthorityBroken`] when an entry is missing, damaged or does not match the others.
+    /// [`PkiError::AuthorityBroken`] when an entry is missing, damaged or does not match the
+    /// others.
     pub fn without_keys(certificates: &BTreeMap<String, String>) -> Result<Self, PkiError> {
         let data =
             certificates.iter().map(|(name, text)| (name.clone(), text.clone().into_bytes()));
         layout::read(&data.collect(), Keys::Ignored)
     }
 
-    /// All but its keys as one text, for [`Authority::from_public_record`]; `None` where the root
-    /// and the four intermediates say all.
+    /// Serialises everything but the keys, for [`Authority::from_public_record`]; `None` if the
+    /// root and the four intermediates are the complete state.
     #[must_use]
     pub fn public_record(&self) -> Option<String> {
         if self.next.is_none() && self.retired.is_empty() && self.current.chain.is_empty() {
@@ -170,8 +170,8 @@ impl Authority {
         Self::without_keys(&serde_json::from_str(record).ok()?).ok()
     }
 
-    /// What the authority's Secret holds: `root.crt`, `root.key`, and `<purpose>.crt`,
-    /// `<purpose>.key` for each purpose. A rotation adds entries.
+    /// The CA Secret's data: `root.crt`, `root.key`, and `<purpose>.crt`, `<purpose>.key` for each
+    /// purpose. A rotation adds entries.
     #[must_use]
     pub fn secret_data(&self) -> SecretData {
         layout::write(self)
@@ -183,7 +183,7 @@ impl Authority {
         read(data).ok()
     }
 
-    /// When the first of the CAs that issue, or of those above them, ends.
+    /// The earliest expiry among the issuing CAs and their chain.
     #[must_use]
     pub fn not_after(&self) -> Timestamp {
         let chain = each_certificate(&self.current.chain);
@@ -201,7 +201,7 @@ impl Authority {
     }
 }
 
-/// PEM texts one after the other. The files of a given authority may lack their last line break.
+/// Concatenates PEM texts. External CA files may lack a trailing newline.
 fn joined(texts: Vec<&str>) -> String {
     let mut all = String::new();
     for text in texts.into_iter().filter(|text| !text.is_empty()) {
@@ -216,8 +216,8 @@ fn joined(texts: Vec<&str>) -> String {
     all
 }
 
-/// Whether brokers read a user's text as it stands. They refuse a stray piece of a PEM block, and leave
-/// byte-order marks out of the digest that a rotation waits for.
+/// Whether brokers read this PEM text unchanged. They reject partial PEM blocks, and exclude
+/// byte-order marks from the digest that a rotation waits for.
 fn is_regular(text: &str) -> bool {
     let edges: Vec<_> = text.split(['\r', '\n']).filter(|line| line.starts_with('-')).collect();
     let is_block = |pair: &[&str]| {
@@ -228,15 +228,15 @@ fn is_regular(text: &str) -> bool {
     !text.contains('\u{feff}') && edges.chunks(2).all(is_block)
 }
 
-/// Makes the authority when `existing` is `None`, and otherwise checks and keeps it.
+/// Creates the CAs if `existing` is `None`; otherwise validates and keeps them.
 ///
-/// A root or an intermediate that is past two thirds of its life is signed anew with the key and the
-/// name it has, so that every certificate below it and every device that trusts it go on.
+/// A root or intermediate past two thirds of its lifetime is re-signed with the same key and name,
+/// so issued certificates and devices' trust stores remain valid.
 ///
 /// # Errors
-/// [`PkiError::AuthorityBroken`] when an entry is missing, damaged or does not match the others: the
-/// stored authority is then left as it is. [`PkiError::RootKeyMissing`] when an intermediate is due
-/// and the root's key is not there. [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`] as named.
+/// [`PkiError::AuthorityBroken`] if an entry is missing, damaged or inconsistent; the stored CAs
+/// are left unchanged. [`PkiError::RootKeyMissing`] if an intermediate is due for renewal without
+/// the root key. Also [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
 pub fn ensure_authority(
     existing: Option<&SecretData>,
     wanted: &AuthorityRequest,

@@ -1,4 +1,4 @@
-//! Authorities: made once, kept, renewed with their keys, never silently replaced.
+//! Tests that CAs are created once, renewed with the same keys, and never silently replaced.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -168,7 +168,7 @@ fn a_given_authority_is_used_as_it_is_until_it_ends() {
     }
     let ended = given_authority(&given.secret_data(), now() + YEAR * 6).unwrap_err();
     assert!(matches!(ended, PkiError::GivenAuthorityEnded { .. }), "{ended}");
-    assert!(ended.to_string().contains("put a renewed one there"), "{ended}");
+    assert!(ended.to_string().contains("replace it with a renewed certificate"), "{ended}");
     let mut damaged = given.secret_data();
     damaged.remove("peer.key");
     let broken = given_authority(&damaged, now()).unwrap_err();

@@ -1,4 +1,4 @@
-//! One CA that the user brings as cert-manager writes it: `tls.crt`, `tls.key` and `ca.crt`. Pure.
+//! Reads a single external CA in cert-manager's format: `tls.crt`, `tls.key` and `ca.crt`. Pure.
 
 use broker_certificates::name::printable;
 use broker_certificates::pem::without_marks;
@@ -20,15 +20,15 @@ use crate::signing::Signer;
 pub(crate) const CERTIFICATE: &str = "tls.crt";
 pub(crate) const KEY: &str = "tls.key";
 const ROOTS: &str = "ca.crt";
-/// The most certificates from the brought CA to its root. Verifiers limit the length of a path.
+/// Maximum chain length from the external CA to its root. Verifiers limit path length.
 const PATH_MAX: usize = 5;
-/// The most certificates that are read of an entry.
+/// Maximum number of certificates read from one entry.
 const CERTIFICATES_MAX: usize = 256;
 
 /// A certificate, PEM, with the entry that holds it.
 type Found = (&'static str, String);
 
-/// A CA with its key and its path.
+/// An external CA with its key and chain.
 pub(crate) struct Brought {
     pub(crate) signer: Signer,
     /// Itself and the CAs above it, without the root; empty if it is a root.
@@ -37,7 +37,7 @@ pub(crate) struct Brought {
 }
 
 impl Brought {
-    /// The certificates may stand in any order, and in either entry.
+    /// The certificates may be in any order, and in either entry.
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`].
@@ -51,7 +51,7 @@ impl Brought {
         }
         let key = any_key(&content(data, KEY).ok_or_else(|| missing(KEY))?).ok_or_else(|| {
             let kinds = "ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits";
-            unfit(KEY, format!("it holds no key that can be read: use {kinds}, not encrypted"))
+            unfit(KEY, format!("it contains no readable key: use {kinds}, not encrypted"))
         })?;
         let public = key.subject_public_key_info();
         let is_of_key = |found: &&Found| {
@@ -59,10 +59,10 @@ impl Brought {
             der.is_ok_and(|der| parse(&der).is_ok_and(|ca| ca.public_key().raw == public))
         };
         let mut top = best(known.iter().filter(is_of_key), now).ok_or_else(|| {
-            unfit(KEY, "the key belongs to no certificate in tls.crt: write both entries together")
+            unfit(KEY, "the key matches no certificate in tls.crt: update both entries together")
         })?;
         let signer = Signer { certificate: top.1.clone(), key };
-        // Those of ca.crt come first: it says which root devices trust.
+        // ca.crt comes first, because it determines which root devices trust.
         known.splice(0..0, certificates(data, ROOTS)?);
         let signs =
             |issuer: &str, pem: &str| is_signed_by(pem.as_bytes(), issuer.as_bytes()) == Ok(true);
@@ -73,13 +73,13 @@ impl Brought {
             chain.push(std::mem::replace(&mut top, issuer));
             if chain.len() >= PATH_MAX {
                 let problem = format!("more than {PATH_MAX} certificates lead to the root");
-                return Err(unfit(CERTIFICATE, problem + ": bring a CA nearer to it"));
+                return Err(unfit(CERTIFICATE, problem + ": provide a CA closer to the root"));
             }
         }
         Ok(Self { signer, chain, root: top })
     }
 
-    /// What stays the same while it is reissued with its key.
+    /// An ID that is stable when the CA is reissued with the same key.
     pub(crate) fn id(&self) -> String {
         id("signer", &self.signer.certificate)
     }
@@ -97,7 +97,7 @@ impl Brought {
         let place = |(at, (entry, pem)): (usize, &Found)| Place {
             entry: (*entry).to_owned(),
             pem: pem.clone(),
-            // Peers need both usages, so this stands for all four purposes.
+            // Peers need both usages, so this covers all four purposes.
             purpose: (at < self.chain.len()).then_some(Purpose::Peer),
             tiers_below: at + 1,
             is_above_server: true,
@@ -106,8 +106,8 @@ impl Brought {
     }
 }
 
-/// The first that has not ended, or a later edition of it: the one that is valid now and ends last.
-/// A certificate of the same key from another issuer is no edition, because it leads to another root.
+/// Selects the first unexpired match, or its currently valid reissue with the latest expiry. A
+/// certificate for the same key from another issuer does not count: it chains to another root.
 fn best<'a>(matches: impl Iterator<Item = &'a Found>, now: Timestamp) -> Option<Found> {
     let read = |found: &'a Found| {
         let der = first_certificate(found.1.as_bytes()).ok()?;
@@ -142,7 +142,7 @@ fn content(data: &SecretData, entry: &str) -> Option<Zeroizing<Vec<u8>>> {
 /// The certificates of an entry, which is PEM or DER.
 fn certificates(data: &SecretData, entry: &'static str) -> Result<Vec<Found>, PkiError> {
     let Some(content) = content(data, entry) else { return Ok(Vec::new()) };
-    let damaged = || unfit(entry, "it is damaged or cut short: write the whole certificate again");
+    let damaged = || unfit(entry, "it is damaged or truncated: write the whole certificate again");
     let all = CertificateDer::pem_slice_iter(&content).take(CERTIFICATES_MAX);
     let mut all = all.collect::<Result<Vec<_>, _>>().map_err(|_| damaged())?;
     if all.is_empty() {

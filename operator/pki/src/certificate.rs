@@ -1,4 +1,4 @@
-//! PEM in, facts out: reading stored certificates and keys. Pure.
+//! Parses stored PEM certificates and keys. Pure.
 
 use broker_certificates::hosts::all_names;
 use broker_certificates::name::first_common_name;
@@ -33,7 +33,7 @@ impl std::fmt::Debug for KeyPairPem {
     }
 }
 
-/// What a certificate says, as far as the operator compares and reports it.
+/// The certificate fields that the operator compares and reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateFacts {
     /// The subject's common name; empty when it has none.
@@ -54,7 +54,7 @@ impl CertificateFacts {
     /// Reads the first certificate of a PEM text.
     ///
     /// # Errors
-    /// What is wrong with the text, in words.
+    /// A description of the parse error.
     pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
         let der = first_certificate(pem)?;
         let parsed = parse(&der)?;
@@ -79,10 +79,10 @@ impl CertificateFacts {
     }
 }
 
-/// Reads a stored pair and checks that the key is the certificate's.
+/// Reads a stored pair and checks that the key matches the certificate.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A description of the problem.
 pub(crate) fn read_pair(certificate: &[u8], key: &[u8]) -> Result<(KeyPairPem, KeyPair), String> {
     let chain = std::str::from_utf8(certificate).map_err(|_| "the certificate is not text")?;
     let key = Zeroizing::new(
@@ -91,7 +91,7 @@ pub(crate) fn read_pair(certificate: &[u8], key: &[u8]) -> Result<(KeyPairPem, K
     let der = first_certificate(certificate)?;
     let parsed = parse(&der)?;
     let pair = KeyPair::from_pem(&key)
-        .map_err(|_| "the key is not a PEM private key (PKCS#8) that can be read".to_owned())?;
+        .map_err(|_| "the key is not a readable PEM private key (PKCS#8)".to_owned())?;
     if parsed.public_key().raw != pair.subject_public_key_info() {
         return Err("the key does not belong to the certificate".to_owned());
     }
@@ -118,7 +118,7 @@ pub(crate) fn is_authority(pem: &[u8]) -> Result<bool, String> {
 pub(crate) fn first_certificate(pem: &[u8]) -> Result<CertificateDer<'static>, String> {
     CertificateDer::pem_slice_iter(pem)
         .next()
-        .ok_or_else(|| "there is no PEM certificate in it".to_owned())?
+        .ok_or_else(|| "it contains no PEM certificate".to_owned())?
         .map_err(|_| "the PEM text is damaged".to_owned())
 }
 

@@ -1,4 +1,4 @@
-//! Checks certificate chains of other CAs before brokers or devices get them. Pure.
+//! Validates externally issued certificate chains before brokers or devices receive them. Pure.
 
 use std::path::Path;
 
@@ -27,17 +27,17 @@ pub fn public_key_of(pem: &[u8]) -> Option<Vec<u8>> {
 pub(crate) fn certificates(content: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     let text = without_marks(content);
     match pem::blocks(&text).ok().filter(|_| pem::is_whole(&text)) {
-        None => Err("is cut off or damaged"),
-        Some(all) if all.is_empty() => Err("holds no certificate in PEM"),
+        None => Err("is truncated or damaged"),
+        Some(all) if all.is_empty() => Err("contains no PEM certificate"),
         Some(all) => Ok(all.into_iter().map(|(der, _)| der).collect()),
     }
 }
 
-/// Checks that `tls.crt` and `tls.key` can serve these server names at `now`. Without names the
-/// certificate must have some of its own. Returns both entries as brokers shall read them.
+/// Checks that `tls.crt` and `tls.key` are valid for these server names at `now`. Without names,
+/// the certificate must contain at least one. Returns both entries normalised for brokers.
 ///
 /// # Errors
-/// Which entry is wrong and what to do, in words.
+/// A message with the invalid entry and the remedy.
 pub fn check_server_chain(
     data: &SecretData,
     server_names: &[String],
@@ -64,8 +64,8 @@ pub(crate) fn check_key(chain: &[CertificateDer<'static>], content: &[u8]) -> Re
     let text = without_marks(content);
     let key =
         pem::private_key(Path::new("tls.key"), &text).map_err(|_| match pem::is_whole(&text) {
-            true => "tls.key holds no unencrypted private key in PEM: write one",
-            false => "tls.key is cut off or damaged: write it again",
+            true => "tls.key contains no unencrypted PEM private key: provide one",
+            false => "tls.key is truncated or damaged: write it again",
         })?;
     certified_key(chain.to_vec(), key).map(drop).map_err(|fault| match fault {
         PairFault::Unusable(_) => "brokers can't use tls.key: use ECDSA P-256 or P-384, Ed25519, or RSA \
@@ -99,7 +99,7 @@ pub(crate) fn check_dates(what: &str, link: &Facts, now: Timestamp) -> Result<()
     let [begins, ends] = [link.not_before, link.not_after]
         .map(|time| Timestamp::from_second(time).unwrap_or(Timestamp::MAX));
     if now >= ends {
-        return Err(format!("{what} in tls.crt expired at {ends}: write a renewed one"));
+        return Err(format!("{what} in tls.crt expired at {ends}: renew it"));
     }
     if begins.duration_since(now) > CLOCK_SKEW {
         return Err(format!(
@@ -110,12 +110,12 @@ pub(crate) fn check_dates(what: &str, link: &Facts, now: Timestamp) -> Result<()
     Ok(())
 }
 
-/// Checks that a server's chain has not lost the intermediate that the `last` one gave clients. Any
-/// chain is better than one that has expired, or that lacks it too. A certificate of one of the `roots`
-/// needs none.
+/// Checks that a renewed chain still includes an intermediate if the `last` chain did. Any chain
+/// may replace one that has expired or also lacks it. A certificate issued directly by one of the
+/// `roots` needs none.
 ///
 /// # Errors
-/// What to do, in words.
+/// A message with the remedy.
 pub fn check_renewed_chain(
     pem: &[u8],
     roots: &[u8],
@@ -128,9 +128,12 @@ pub fn check_renewed_chain(
         && lacks_intermediate(&old, &[]).is_none();
     let flaw = lacks_intermediate(&new, &old).or_else(|| drops_intermediate(&new, &old, &roots));
     if was_good && flaw.is_some() {
-        return Err("the certificate in tls.crt is not followed by the intermediate that issued it: \
-                    put that behind it, as in fullchain.pem. If a root issued it, put the root into ca.crt"
-            .to_owned());
+        return Err(
+            "the certificate in tls.crt is not followed by the intermediate that issued it: \
+            append the intermediate, as in fullchain.pem. If a root issued it, put the root into \
+            ca.crt"
+                .to_owned(),
+        );
     }
     Ok(())
 }
@@ -176,17 +179,17 @@ pub fn check_client_chain(
     let mut anchors = certificates(anchors).unwrap_or_default();
     anchors.retain(is_anchor);
     let trust = Trust::strict(&anchors).ok().filter(|_| !anchors.is_empty());
-    let trust = trust.ok_or("caSecretRef names no CA certificate")?;
+    let trust = trust.ok_or("caSecretRef contains no CA certificate")?;
     let verdict = trust.verify(own, issuers, Purpose::Client, now.as_second());
     verdict.map_err(|fault| refusal(&fault, &facts))?;
     Ok(facts)
 }
 
-/// The reason without the present time, so that a status doesn't change with every look.
+/// The rejection reason without the current time, so that the status is stable across reconciles.
 fn refusal(fault: &Fault, facts: &CertificateFacts) -> String {
     match fault {
         Fault::UnknownIssuer | Fault::BadSignature => {
-            "it does not lead to a CA in caSecretRef: put the issuer's root there".to_owned()
+            "it does not chain to a CA in caSecretRef: add the issuer's root there".to_owned()
         }
         Fault::NotValidYet => {
             format!("it is not valid before {}: check the clocks", facts.not_before)

@@ -1,4 +1,4 @@
-//! Signed revocation lists, one for each client intermediate. Source: RFC 5280 section 5.
+//! Signs CRLs, one for each client intermediate. Source: RFC 5280 section 5.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,35 +18,35 @@ use crate::certificate::{KeyPairPem, first_certificate, parse};
 use crate::error::PkiError;
 use crate::purpose::Purpose;
 
-/// A list is valid from this long before it is signed, for clocks that are a little behind.
+/// How far a CRL is backdated, to allow for clock skew.
 const BACKDATED_SECONDS: i64 = 300;
 /// 9999-12-31T23:59:59Z, the last moment that X.509 can express.
 const LAST_SECOND: i64 = 253_402_300_799;
 
-/// A certificate on a list.
+/// A CRL entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CrlEntry {
     /// Its serial number: big-endian, without leading zeros.
     pub serial: Vec<u8>,
     /// The reason code of RFC 5280 section 5.3.1.
     pub reason: u8,
-    /// When it was revoked, in Unix seconds. Without it, the time when it first came onto the list.
+    /// The revocation time in Unix seconds. Defaults to when the entry was first published.
     pub revoked_at: Option<i64>,
 }
 
-/// The lists of an authority.
+/// The CRLs of a cluster's CAs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Crls {
     /// One PEM block for each client intermediate.
     pub pem: String,
-    /// When they must be signed again, although nothing changes.
+    /// When the CRLs must be re-signed even if unchanged.
     pub renew_at: Timestamp,
 }
 
 /// Reason code and Unix second, by serial number.
 type Rows = BTreeMap<Vec<u8>, (u8, i64)>;
 
-/// What a published list says.
+/// The contents of a published CRL.
 #[derive(Default)]
 struct Published {
     rows: Rows,
@@ -55,9 +55,9 @@ struct Published {
     next_update: i64,
 }
 
-/// Keeps the `published` lists while they have the right entries and half of their lifetime left.
-/// Otherwise it signs new ones. `entries` gets an intermediate's name in DER; of two entries with one
-/// serial number, the first counts.
+/// Keeps the `published` CRLs while their entries are current and half their lifetime remains;
+/// otherwise signs new ones. `entries` receives an intermediate's DER name; the first entry for a
+/// serial number wins.
 ///
 /// A list's number is the time in milliseconds, or its predecessor's number plus one if that is
 /// higher. So it grows even if the published list is lost.
@@ -110,7 +110,7 @@ pub fn ensure_crls(
     Ok(Crls { pem, renew_at: Timestamp::from_second(renew_at).map_err(|_| out_of_bounds())? })
 }
 
-/// The block of the text that this intermediate has signed, and what it says.
+/// Finds and parses the PEM block that this intermediate signed.
 fn find<'a>(pem: &'a str, issuer: &X509Certificate<'_>) -> Option<(&'a str, Published)> {
     pem.split_inclusive("-----END X509 CRL-----").find_map(|block| {
         let der = CertificateRevocationListDer::from_pem_slice(block.as_bytes()).ok()?;

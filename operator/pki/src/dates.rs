@@ -1,4 +1,4 @@
-//! The dates of all certificates in a Secret's entry, whoever issued them. Pure.
+//! Extracts the validity periods of all certificates in a Secret entry, from any issuer. Pure.
 
 use std::collections::BTreeMap;
 
@@ -15,10 +15,10 @@ use x509_parser::time::ASN1Time;
 
 use crate::certificate::parse;
 
-/// Characters of a name that messages show.
+/// Maximum length of a name in messages.
 const NAME_LENGTH_MAX: usize = 80;
 
-/// Lines of a revocation list that hold its dates, with room for a long issuer's name.
+/// The number of leading CRL lines that contain its dates, allowing for a long issuer name.
 const LIST_HEAD_LINES: usize = 32;
 
 /// When a certificate is valid.
@@ -36,7 +36,7 @@ pub struct CertificateDates {
     pub not_after: Timestamp,
 }
 
-/// The certificates in PEM text, or the one in DER. Keys and damaged blocks are passed over.
+/// Parses PEM certificates, or one DER certificate. Keys and damaged blocks are skipped.
 #[must_use]
 pub fn certificate_dates(content: &[u8]) -> Vec<CertificateDates> {
     let text = without_marks(content);
@@ -50,7 +50,7 @@ fn dates(der: &CertificateDer<'static>) -> Option<CertificateDates> {
     let subject = parsed.subject();
     let name = first_common_name(subject).unwrap_or_else(|| printable(subject));
     let identity = [subject.as_raw(), parsed.public_key().raw].concat();
-    // "No end" is 9999-12-31 (RFC 5280 section 4.1.2.5), a day beyond what a timestamp holds.
+    // "No expiry" is 9999-12-31 (RFC 5280 section 4.1.2.5), a day beyond the timestamp range.
     let not_after = Timestamp::from_second(parsed.validity().not_after.timestamp());
     Some(CertificateDates {
         name: name.chars().filter(|c| !c.is_control()).take(NAME_LENGTH_MAX).collect(),

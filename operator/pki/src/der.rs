@@ -1,4 +1,4 @@
-//! The little DER that the libraries leave out: other forms of keys, and an issuer's exact name. Pure.
+//! DER helpers that the libraries lack: other key formats, and exact issuer names. Pure.
 
 use broker_certificates::der::element;
 use rcgen::{KeyPair, SigningKey as _};

@@ -1,4 +1,4 @@
-//! Signing requests of devices that keep their own keys.
+//! Certificate signing requests (CSRs) from devices that keep their own keys.
 
 use broker_certificates::der::is_der;
 use broker_certificates::is_signed_by;
@@ -24,7 +24,7 @@ const REQUEST_BYTES_MAX: usize = 32 * 1024;
 const RSA_BITS_MIN: usize = 2048;
 const KEYS: &str = "use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 8192 bits, and SHA-256";
 
-/// The kinds of key that the operator can make.
+/// The key types that the operator can generate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Curve {
     /// ECDSA on P-256.
@@ -52,7 +52,7 @@ impl Curve {
     }
 }
 
-/// A PKCS#10 request with a valid signature: its maker has the private key.
+/// A PKCS#10 request with a valid signature, which proves possession of the private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceRequest {
     der: Vec<u8>,
@@ -65,24 +65,24 @@ impl DeviceRequest {
     /// Reads a request in PEM or DER, and verifies its signature.
     ///
     /// # Errors
-    /// What is wrong and what to do, in words.
+    /// A message with the problem and the remedy.
     pub fn read(content: &[u8]) -> Result<Self, String> {
         let der = decode(content)?;
         let (_, request) = X509CertificationRequest::from_der(&der)
-            .map_err(|_| "it is no PKCS#10 signing request, or a damaged one: copy it again")?;
+            .map_err(|_| "it is damaged, or is not a PKCS#10 signing request: copy it again")?;
         let info = &request.certification_request_info;
         let is_weak = matches!(info.subject_pki.parsed(), Ok(PublicKey::RSA(key)) if key.key_size() < RSA_BITS_MIN);
         if is_weak || SubjectPublicKeyInfo::from_der(info.subject_pki.raw).is_err() {
             return Err(format!("brokers don't accept its key: {KEYS}"));
         }
-        // The second verifier adds SHA-1, which is enough to show that the maker has the key.
+        // The second verifier adds SHA-1, which suffices as proof of possession.
         let is_proved = is_signed_by(&der, info.subject_pki.raw);
         let verdict = if is_proved { Ok(()) } else { request.verify_signature() };
         verdict.map_err(|error| match error {
             X509Error::SignatureUnsupportedAlgorithm => {
-                format!("its signature is of an unknown kind: {KEYS}")
+                format!("its signature algorithm is not supported: {KEYS}")
             }
-            _ => "its signature is not that of its key: make the request again".to_owned(),
+            _ => "its signature does not match its key: create the request again".to_owned(),
         })?;
         let has_extensions =
             request.requested_extensions().is_some_and(|mut all| all.next().is_some());
@@ -92,7 +92,7 @@ impl DeviceRequest {
         Ok(Self { der: der.clone(), public_key, only_name })
     }
 
-    /// A new private key for a device that brings none, PKCS#8 in PEM.
+    /// Generates a private key for a device, PKCS#8 in PEM.
     ///
     /// # Errors
     /// [`PkiError::Issue`].
@@ -133,7 +133,7 @@ impl DeviceRequest {
 
 fn decode(content: &[u8]) -> Result<Vec<u8>, String> {
     if content.len() > REQUEST_BYTES_MAX {
-        return Err(format!("it has {} bytes: store the signing request alone", content.len()));
+        return Err(format!("it has {} bytes: store only the signing request", content.len()));
     }
     if is_der(content) {
         return Ok(content.to_vec());
@@ -142,21 +142,23 @@ fn decode(content: &[u8]) -> Result<Vec<u8>, String> {
     let text = String::from_utf8_lossy(&without_marks(content))
         .replace("NEW CERTIFICATE REQUEST-----", "CERTIFICATE REQUEST-----");
     if text.contains("PRIVATE KEY-----") {
-        return Err("it holds a private key, which must stay on the device: make a new key, and \
-                    store only its signing request"
-            .to_owned());
+        return Err(
+            "it contains a private key, which must stay on the device: generate a new key, \
+            and store only its signing request"
+                .to_owned(),
+        );
     }
     match CertificateSigningRequestDer::from_pem_slice(text.as_bytes()) {
         Ok(der) => Ok(der.to_vec()),
         Err(pem::Error::NoItemsFound) => {
-            Err("it holds no CERTIFICATE REQUEST: store the output of `openssl req -new`".into())
+            Err("it contains no CERTIFICATE REQUEST: store the output of `openssl req -new`".into())
         }
-        Err(_) => Err("its PEM text is cut off or damaged: copy it again".to_owned()),
+        Err(_) => Err("its PEM text is truncated or damaged: copy it again".to_owned()),
     }
 }
 
-/// As [`crate::ensure_leaf`], for the key of a request. Only that key is taken from the request.
-/// Returns `tls.crt` and `ca.crt`, and what the certificate says.
+/// Like [`crate::ensure_leaf`], for a CSR. Only its public key is used. Returns `tls.crt` and
+/// `ca.crt`, and the parsed certificate.
 ///
 /// # Errors
 /// As [`crate::ensure_leaf`].

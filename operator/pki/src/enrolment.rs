@@ -1,13 +1,13 @@
-//! The CA that brokers sign enrolled devices' certificates with, and its rotation.
+//! The enrolment CA, which brokers sign device certificates with, and its rotation.
 //!
-//! Brokers hold its key. So it is a root of its own: nothing that trusts the cluster's root or its
-//! intermediates trusts it. A rotation has the phases of [`crate::advance_rotation`].
+//! Brokers have its key, so it is a separate root: trusting the cluster's CAs does not imply
+//! trusting it. Rotation follows the phases of [`crate::advance_rotation`].
 //!
-//! | entries | hold |
+//! | entries | content |
 //! |---|---|
-//! | `tls.crt`, `tls.key` | the CA that issues |
-//! | `next.crt`, `next.key` | the one that will |
-//! | `old.<id>.crt` | a retired one |
+//! | `tls.crt`, `tls.key` | the issuing CA |
+//! | `next.crt`, `next.key` | the next CA |
+//! | `old.<id>.crt` | a retired CA |
 //! | `rotation.json` | counters and dates |
 
 use std::collections::BTreeSet;
@@ -31,27 +31,27 @@ use crate::layout::{STATE, broken, is_authority_entry, read_certificate};
 use crate::retired::{Listed, MARGIN, Standing};
 use crate::rotation::{Broker, News, OLD_CAS_STAY, Phase, Progress, Seen, must_retire};
 
-/// What its ids begin with.
+/// The prefix of enrolment CA IDs.
 pub(crate) const ENROLMENT: &str = "enrolment";
-/// A third of it is left at the renewal, which is longer than most certificates of devices.
+/// A third remains at renewal, which exceeds the lifetime of most device certificates.
 const LIFETIME: Duration = Duration::from_hours(20 * 365 * 24);
-/// How many retired CAs hold the next rotation back.
+/// The number of retired CAs that blocks the next rotation.
 const RETIRED_MAX: usize = 16;
-/// The entry with the CAs that brokers trust beside the one that issues.
+/// The entry with the CAs that brokers trust in addition to the issuing CA.
 const PREVIOUS: &str = "previous.crt";
 
-/// What the spec asks of the enrolment CA.
+/// The desired state of the enrolment CA.
 #[derive(Clone, Copy, Default)]
 pub struct EnrolmentWish<'a> {
-    /// Stands in the subject.
+    /// Included in the subject.
     pub cluster_name: &'a str,
-    /// A CA that was made for a lower counter is replaced.
+    /// A CA created for a lower rotation counter is replaced.
     pub counter: u32,
-    /// How long the certificates of devices live.
+    /// The lifetime of device certificates.
     pub lifetime: Duration,
-    /// The ids of old CAs that leave now.
+    /// The IDs of old CAs to remove now.
     pub retire: &'a [String],
-    /// Whether the cluster was founded. Until then no rotation begins.
+    /// Whether the cluster is bootstrapped. No rotation starts before that.
     pub is_founded: bool,
     /// The CAs that devices depend on.
     pub in_use: InUse<'a>,
@@ -63,7 +63,7 @@ struct State {
     counter: u32,
     /// The counter of the next CA.
     next: Option<u32>,
-    /// The longest lifetime that devices were given since the last rotation.
+    /// The longest device certificate lifetime since the last rotation.
     lifetime_seconds: u64,
     retired: Vec<Retired>,
 }
@@ -71,24 +71,24 @@ struct State {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Retired {
     id: String,
-    /// When its last certificate ends. `None` while brokers may still issue with it.
+    /// When its last certificate expires. `None` while brokers may still issue from it.
     until: Option<i64>,
     #[serde(skip)]
     certificate: String,
 }
 
-/// The enrolment CA that the operator keeps, with the next and the old ones.
+/// The operator-managed enrolment CA, with the next and the retired CAs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnrolmentCa {
     current: KeyPairPem,
     next: Option<KeyPairPem>,
     state: State,
-    /// The earlier CAs that a person has put into its Secret.
+    /// Earlier CAs that were added to the Secret manually.
     previous: String,
 }
 
-/// Makes, checks and renews the CA, begins a rotation that is wished for, and drops old CAs that
-/// are due. A renewal keeps the key and the name, so devices' certificates stay valid.
+/// Creates, validates and renews the CA, starts a requested rotation, and removes old CAs when due.
+/// Renewal keeps the key and name, so device certificates stay valid.
 ///
 /// # Errors
 /// [`PkiError::is_loss`], [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
@@ -152,7 +152,7 @@ impl EnrolmentCa {
         Ok(Self { current, next, state, previous: previous.unwrap_or_default() })
     }
 
-    /// What its Secret holds.
+    /// The data of its Secret.
     #[must_use]
     pub fn secret_data(&self) -> SecretData {
         let mut data = SecretData::new();
@@ -172,7 +172,7 @@ impl EnrolmentCa {
         data
     }
 
-    /// What brokers get: `tls.crt`, `tls.key`, and all other CAs in `previous.crt`.
+    /// The brokers' files: `tls.crt`, `tls.key`, and all other CAs in `previous.crt`.
     #[must_use]
     pub fn for_brokers(&self) -> SecretData {
         let mut data = self.secret_data();
@@ -188,7 +188,7 @@ impl EnrolmentCa {
         all.flat_map(|pem| each_certificate(pem.trim_start_matches('\u{feff}'))).collect()
     }
 
-    /// Every CA: the next one, the one that issues, the old ones.
+    /// All CAs: next, issuing and retired.
     #[must_use]
     pub fn listed(&self) -> Vec<Listed> {
         let list = |pair: &KeyPairPem, standing, counter| Listed {
@@ -223,7 +223,7 @@ impl EnrolmentCa {
         matches!(self.phase(), Phase::Trusting | Phase::Issuing)
     }
 
-    /// Takes the next step of a rotation if every broker allows it, and otherwise says what it waits for.
+    /// Advances the rotation if every broker is ready; otherwise reports what it is waiting for.
     #[must_use]
     pub fn advance(&self, brokers: &[Broker], now: Timestamp) -> Progress<Self> {
         let phase = self.phase();
@@ -234,7 +234,7 @@ impl EnrolmentCa {
         match (phase, &self.state.retired[..]) {
             (Phase::Stable, _) => {}
             (Phase::Retiring, _) => waits.push(OLD_CAS_STAY.into()),
-            _ if brokers.is_empty() => waits.push("no broker runs".into()),
+            _ if brokers.is_empty() => waits.push("no broker is running".into()),
             (Phase::Trusting, old @ [first, ..]) if old.len() >= RETIRED_MAX => {
                 waits.push(must_retire(&first.id));
             }
@@ -245,7 +245,7 @@ impl EnrolmentCa {
         Progress { phase, message, waiting_for, step }
     }
 
-    /// What a broker is behind with.
+    /// Why a broker is not ready for the next step.
     fn lack_of(&self, seen: Option<&Seen>) -> Option<&'static str> {
         let Some(seen) = seen else { return self.is_rotating().then_some("does not answer") };
         if seen.enrolment_ca.is_none() {
@@ -284,7 +284,7 @@ impl EnrolmentCa {
 }
 
 fn make(cluster_name: &str, now: Timestamp) -> Result<KeyPairPem, PkiError> {
-    // Revocation goes by the issuer's name, so each new CA gets another one.
+    // Revocations are keyed by issuer name, so each new CA needs a unique name.
     let mark = HEXLOWER.encode(&certificate::random_serial_number()?.to_bytes()[..4]);
     sign(&format!("{cluster_name} enrolment CA {mark}"), &KeyPair::generate().map_err(failed)?, now)
 }

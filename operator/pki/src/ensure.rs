@@ -1,4 +1,4 @@
-//! The answer of an `ensure` function: keep what is there, or store what was issued, and why. Pure.
+//! The result of the `ensure` functions: unchanged, or newly issued with a reason. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use jiff::Timestamp;
 /// The entries of a Secret: name to content, as Kubernetes keeps them once decoded.
 pub type SecretData = BTreeMap<String, Vec<u8>>;
 
-/// What came of comparing what is stored with what is wanted.
+/// The result of comparing the stored value with the desired one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ensured<T> {
-    /// What is stored serves: write nothing.
+    /// The stored value is still valid; no write is needed.
     Unchanged(T),
-    /// Something was issued: store it, and say why.
+    /// A new value was issued and must be stored.
     Issued {
-        /// What to store.
+        /// The value to store.
         value: T,
         /// Why it was issued.
         reason: IssueReason,
@@ -22,7 +22,7 @@ pub enum Ensured<T> {
 }
 
 impl<T> Ensured<T> {
-    /// What shall be stored, whether or not it is already.
+    /// The desired value, whether or not it is already stored.
     #[must_use]
     pub fn value(&self) -> &T {
         match self {
@@ -38,7 +38,7 @@ impl<T> Ensured<T> {
         }
     }
 
-    /// Why something was issued, when it was.
+    /// The reason for issuing, if anything was issued.
     #[must_use]
     pub fn reason(&self) -> Option<&IssueReason> {
         match self {
@@ -51,21 +51,21 @@ impl<T> Ensured<T> {
 /// Why a certificate was issued. The text goes to Events and progress lines.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IssueReason {
-    /// There was none.
+    /// No certificate existed.
     Missing,
-    /// Two thirds of its life are over (a little less, by jitter).
+    /// Two thirds of its lifetime have passed (slightly less, due to jitter).
     RenewalDue {
-        /// When the stored one ends.
+        /// When the stored certificate expires.
         not_after: Timestamp,
     },
-    /// The wanted names or the lifetime are not those of the stored one.
+    /// The desired names or lifetime differ from the stored certificate's.
     Changed {
-        /// What differs, in words.
+        /// A description of the difference.
         what: String,
     },
-    /// The stored one was signed by another authority.
+    /// The stored certificate was signed by another CA.
     ForeignIssuer,
-    /// The stored one can't be read, or its key is not the certificate's.
+    /// The stored certificate is unreadable, or does not match its key.
     Broken {
         /// What is wrong with it.
         problem: String,
@@ -89,13 +89,15 @@ impl IssueReason {
 impl std::fmt::Display for IssueReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Missing => write!(f, "there was none"),
+            Self::Missing => write!(f, "no certificate existed"),
             Self::RenewalDue { not_after } => {
-                write!(f, "renewed in time; the one before ends at {not_after}")
+                write!(f, "renewed on schedule; the previous certificate expires at {not_after}")
             }
             Self::Changed { what } => write!(f, "{what}"),
-            Self::ForeignIssuer => write!(f, "the one before was signed by another authority"),
-            Self::Broken { problem } => write!(f, "the one before can't be used: {problem}"),
+            Self::ForeignIssuer => write!(f, "the previous certificate was signed by another CA"),
+            Self::Broken { problem } => {
+                write!(f, "the previous certificate can't be used: {problem}")
+            }
         }
     }
 }

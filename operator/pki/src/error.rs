@@ -1,19 +1,19 @@
-//! Why a certificate could not be made or a stored one not be used.
+//! Errors from issuing certificates and reading stored ones.
 
-/// Why the authority could not be used or a certificate not be issued.
+/// An error from using a CA or issuing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
-    /// A Secret with CAs is not there or empty, and devices depend on them.
-    #[error("it is gone or empty")]
+    /// A CA Secret that devices depend on is missing or empty.
+    #[error("it is missing or empty")]
     CaGone,
-    /// A Secret holds other CAs than those in force, as an outdated copy does.
-    #[error("it lacks {id}, which is in force")]
+    /// A Secret lacks an active CA, for example because it is an outdated copy.
+    #[error("it lacks {id}, which is in use")]
     CaLacking {
-        /// The CA, as the status names it.
+        /// The CA's ID in the status.
         id: String,
     },
-    /// A stored CA can't be used. It is never replaced by itself: every certificate and every
-    /// device that trusts it would be cut off.
+    /// A stored CA is unusable. It is never replaced automatically, because that would invalidate
+    /// its certificates and lock out every device that trusts it.
     #[error(
         "the stored certificate authority can't be used: {entry}: {problem}; restore the entry from \
          a backup"
@@ -26,27 +26,27 @@ pub enum PkiError {
     },
     /// Only the root is missing or offline, and an intermediate has to be renewed.
     #[error(
-        "the {intermediate} intermediate certificate must be renewed by {not_after}, which needs \
-         root.key in the authority; bring the key or a renewed {intermediate}.crt"
+        "the {intermediate} intermediate certificate must be renewed by {not_after}, which \
+         requires root.key in the CA Secret; provide the key or a renewed {intermediate}.crt"
     )]
     RootKeyMissing {
         /// The intermediate to renew.
         intermediate: String,
-        /// When it ends.
+        /// When it expires.
         not_after: jiff::Timestamp,
     },
-    /// A certificate of an authority that somebody else keeps has ended.
+    /// A certificate of an external CA has expired.
     #[error(
-        "{entry} of the given certificate authority ended at {not_after}: put a renewed one there"
+        "{entry} of the external CA expired at {not_after}: replace it with a renewed certificate"
     )]
     GivenAuthorityEnded {
-        /// The entry of the Secret that ended, such as `peer.crt`.
+        /// The expired Secret entry, such as `peer.crt`.
         entry: String,
-        /// When it ended.
+        /// When it expired.
         not_after: jiff::Timestamp,
     },
-    /// An authority that somebody else keeps can't be taken into use.
-    #[error("{entry} of the given certificate authority can't be used: {problem}")]
+    /// An external CA failed validation.
+    #[error("{entry} of the external CA can't be used: {problem}")]
     GivenAuthorityUnfit {
         /// The entry of the Secret that is wrong, such as `tls.key`.
         entry: String,
@@ -54,16 +54,13 @@ pub enum PkiError {
         problem: String,
     },
     /// A certificate is due, and the key that would sign it can't be used.
-    #[error(
-        "no {purpose} certificate can be issued while the certificate authority can't be used; \
-         mend the authority first"
-    )]
+    #[error("no {purpose} certificate can be issued while the CA is unusable; repair the CA first")]
     KeyMissing {
         /// What the certificate would be for.
         purpose: String,
     },
-    /// A name can't stand in a certificate.
-    #[error("{name:?} can't be a name in a certificate; use a DNS name or an IP address")]
+    /// A name is not valid in a certificate.
+    #[error("{name:?} is not a valid name for a certificate; use a DNS name or an IP address")]
     InvalidName {
         /// The name as given.
         name: String,
@@ -78,15 +75,15 @@ pub enum PkiError {
         hours: u64,
     },
     /// The time given is outside what certificates can express.
-    #[error("the time {at} can't stand in a certificate; set the clock of this machine")]
+    #[error("the time {at} is out of range for a certificate; correct the system clock")]
     TimeOutOfBounds {
         /// The time.
         at: jiff::Timestamp,
     },
-    /// Making a key or signing failed.
-    #[error("could not make the {what}")]
+    /// Key generation or signing failed.
+    #[error("cannot create the {what}")]
     Issue {
-        /// What was being made.
+        /// The item being created.
         what: String,
         /// Why it failed.
         source: rcgen::Error,
@@ -94,13 +91,13 @@ pub enum PkiError {
 }
 
 impl PkiError {
-    /// Whether a Secret of the operator has lost a CA, so that only a copy or the user's word helps.
+    /// Whether an operator-managed Secret has lost a CA, which the user must restore or replace.
     #[must_use]
     pub fn is_loss(&self) -> bool {
         matches!(self, Self::CaGone | Self::CaLacking { .. } | Self::AuthorityBroken { .. })
     }
 
-    /// Whether it is about the Secret that a user gives, and not about one of the operator.
+    /// Whether the error concerns the user's Secret rather than an operator-managed one.
     #[must_use]
     pub fn is_of_given_authority(&self) -> bool {
         matches!(self, Self::GivenAuthorityEnded { .. } | Self::GivenAuthorityUnfit { .. })

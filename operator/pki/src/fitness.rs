@@ -1,4 +1,4 @@
-//! Whether a CA from outside is fit for its place, by its dates, usages and constraints. Pure.
+//! Validates an external CA's dates, usages and constraints for its position in the chain. Pure.
 
 use broker_certificates::Facts;
 use broker_certificates::name::printable;
@@ -11,16 +11,16 @@ use crate::certificate::{first_certificate, parse};
 use crate::error::PkiError;
 use crate::purpose::Purpose;
 
-/// A certificate from outside, and its place.
+/// An external CA certificate and its position in the chain.
 pub(crate) struct Place {
     /// The entry of the Secret that holds it.
     pub(crate) entry: String,
     pub(crate) pem: String,
-    /// What is issued below it; `None` for the root, whose usages verifiers ignore.
+    /// The purpose of its leaves; `None` for the root, whose usages verifiers ignore.
     pub(crate) purpose: Option<Purpose>,
-    /// How many tiers of CAs stand below it.
+    /// The number of CA tiers below it.
     pub(crate) tiers_below: usize,
-    /// Whether it is on the path of the brokers' certificate for clients.
+    /// Whether it is in the server certificate's chain.
     pub(crate) is_above_server: bool,
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn unfit(entry: &str, problem: impl Into<String>) -> PkiError {
 }
 
 impl Place {
-    /// `server_names`: those of the brokers' certificate for clients.
+    /// `server_names` are the names in the brokers' server certificate.
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`], with what to do.
@@ -50,7 +50,7 @@ impl Place {
         }
     }
 
-    /// What in it may be the reason that a trial certificate was refused.
+    /// Finds a property of this CA that may explain why a test certificate was rejected.
     pub(crate) fn obstacle(&self) -> Option<PkiError> {
         let der = first_certificate(self.pem.as_bytes()).ok()?;
         let ca = parse(&der).ok()?;
@@ -86,7 +86,7 @@ fn constraint_problem(ca: &X509Certificate<'_>, purpose: Option<Purpose>) -> Opt
     Some(format!("has name constraints {problem}"))
 }
 
-/// How many tiers of CAs may stand below it; `None`: any number.
+/// The path length constraint; `None` if unlimited.
 pub(crate) fn path_length(ca: &X509Certificate<'_>) -> Option<usize> {
     usize::try_from(ca.basic_constraints().ok()??.value.path_len_constraint?).ok()
 }
@@ -157,8 +157,9 @@ fn start_problem(ca: &X509Certificate<'_>, now: Timestamp) -> Option<String> {
     let begins = Timestamp::from_second(ca.validity().not_before.timestamp()).ok()?;
     (now < begins).then(|| {
         format!(
-            "is not valid before {begins}: it is taken into use then. If that time has passed, set \
-             the clock of the operator's machine; if it was issued just now, that of its issuer"
+            "is not valid before {begins}: it will be used from then on. If that time has passed, \
+             correct the clock of the operator's host; if it was only just issued, correct the \
+             issuer's clock"
         )
     })
 }

@@ -1,5 +1,4 @@
-//! An authority that somebody else keeps: four intermediates, or one CA below which the operator
-//! makes them. Pure.
+//! External CAs: either four intermediates, or one CA under which the operator creates them. Pure.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +15,18 @@ use crate::layout::{self, Keys, Marks};
 use crate::purpose::Purpose;
 use crate::trial;
 
-/// Reads a root with four intermediates, to issue with it as it is, whatever is due.
+/// Reads a root with four intermediates for issuing, without renewing any.
 ///
 /// # Errors
-/// [`PkiError::AuthorityBroken`] when an entry is missing, damaged or does not match the others,
-/// [`PkiError::GivenAuthorityEnded`] when one has ended.
+/// [`PkiError::AuthorityBroken`] if an entry is missing, damaged or inconsistent,
+/// [`PkiError::GivenAuthorityEnded`] if one has expired.
 pub fn given_authority(data: &SecretData, now: Timestamp) -> Result<Authority, PkiError> {
     let authority = authority::read(data)?;
     check_ends(&places(&authority.current), now)?;
     Ok(authority)
 }
 
-/// Whether two Secrets, each given or kept, stem from the same CA of the user.
+/// Whether two Secrets, user-provided or operator-managed, derive from the same external CA.
 #[must_use]
 pub fn have_one_source(one: &SecretData, other: &SecretData) -> bool {
     let others = sources(other);
@@ -36,7 +35,7 @@ pub fn have_one_source(one: &SecretData, other: &SecretData) -> bool {
 
 fn sources(data: &SecretData) -> Vec<String> {
     if !has_four(data) {
-        // Every edition of a CA has the same id, so any time will do.
+        // Every reissue of a CA has the same ID, so any time will do.
         return Brought::read(data, Timestamp::MIN).iter().map(Brought::id).collect();
     }
     let Ok(authority) = layout::read(data, Keys::Ignored) else { return Vec::new() };
@@ -53,7 +52,7 @@ fn has_four(data: &SecretData) -> bool {
         || !has_one && data.contains_key("root.crt")
 }
 
-/// What a user's Secret holds.
+/// The contents of an external CA Secret.
 pub(crate) enum Given {
     Four(Box<Hierarchy>),
     One(Box<Brought>),
@@ -71,7 +70,7 @@ impl Given {
                 }
                 other => other,
             })?;
-            // A root from outside signs nothing here, so its key is copied nowhere.
+            // An external root signs nothing here, so its key is never copied.
             four.root.key = None;
             Self::Four(Box::new(four))
         } else {
@@ -88,7 +87,7 @@ impl Given {
         }
     }
 
-    /// Checks the certificates that are not `in_use` yet. A check never ends what works.
+    /// Validates only certificates that are not yet `in_use`, so a working CA is never rejected.
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`].
@@ -101,8 +100,8 @@ impl Given {
         self.new_places(in_use).iter().try_for_each(|place| place.check(server_names, now))
     }
 
-    /// Verifies trial leaves of the `wanted` CAs, on each path with a certificate that is not
-    /// `in_use` yet.
+    /// Verifies test leaves of the `wanted` CAs, on each path with a certificate that is not yet
+    /// `in_use`.
     ///
     /// # Errors
     /// [`PkiError::GivenAuthorityUnfit`].
@@ -122,7 +121,7 @@ impl Given {
                 return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(
                     || {
                         let problem = format!(
-                            "a {purpose} certificate below it would be refused: it {fault}"
+                            "a {purpose} certificate issued under it would be rejected: it {fault}"
                         );
                         unfit(&lowest.entry, problem)
                     },
@@ -141,8 +140,8 @@ impl Given {
         self.places().into_iter().filter(is_new).collect()
     }
 
-    /// The CAs that shall issue. What is `kept` of the same CA stays, so a CA that was reissued with
-    /// its key changes no intermediate and no leaf.
+    /// The desired issuing CAs. Intermediates `kept` under the same CA are reused, so reissuing
+    /// that CA with the same key changes no intermediate or leaf.
     pub(crate) fn wanted(
         &self,
         kept: Option<&Authority>,
@@ -176,8 +175,8 @@ impl Given {
         Ok(same.rotated(wish.counters, &one.signer, wish.cluster_name, now)?.unwrap_or(same))
     }
 
-    /// Gives the CAs that issue the reissued certificates above them. A rotation that waits must
-    /// not let those end.
+    /// Updates the issuing CAs' chain with reissued certificates, so that it does not expire while
+    /// a rotation is waiting.
     pub(crate) fn refresh(&self, current: &mut Hierarchy) {
         if let Self::One(one) = self
             && current.signer == Some(one.id())

@@ -1,4 +1,4 @@
-//! One root with four intermediates below it: made, renewed with its keys, or given new ones.
+//! A CA hierarchy of one root and four intermediates: creation, renewal and rekeying.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,10 @@ use crate::error::PkiError;
 use crate::purpose::Purpose;
 use crate::signing::{self, Signer};
 
-/// What stands for the root where an intermediate has its purpose.
+/// The role name of the root. An intermediate's role name is its purpose.
 pub(crate) const ROOT: &str = "root";
 
-/// A counter for each CA. Raising one replaces that CA.
+/// A rotation counter for each CA. Incrementing it replaces that CA.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Counters {
@@ -55,7 +55,7 @@ impl Counters {
             .collect()
     }
 
-    /// The higher one of each: a counter that is lowered and raised again replaces nothing twice.
+    /// The element-wise maximum, so that lowering and raising a counter does not rotate twice.
     pub(crate) fn at_least(self, other: Self) -> Self {
         Self {
             root: self.root.max(other.root),
@@ -67,7 +67,7 @@ impl Counters {
     }
 }
 
-/// A certificate authority, with its key where that is at hand.
+/// A CA, with its key if available.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ca {
     pub(crate) certificate: String,
@@ -95,8 +95,8 @@ impl Ca {
     }
 }
 
-/// What names a CA, as `client-3fa2b1c4d5e6f708`. It depends on its subject and key alone, so a CA
-/// that is reissued with both stays the same one.
+/// A CA's ID, such as `client-3fa2b1c4d5e6f708`. It depends only on subject and key, so it is
+/// stable across renewals.
 pub(crate) fn id(role: &str, pem: &str) -> String {
     let der = first_certificate(pem.as_bytes()).ok();
     let parsed = der.as_ref().and_then(|der| parse(der).ok());
@@ -108,7 +108,7 @@ pub(crate) fn short_digest(content: &[u8], bytes: usize) -> String {
     HEXLOWER.encode(&ring::digest::digest(&ring::digest::SHA256, content).as_ref()[..bytes])
 }
 
-/// When the certificate ends; the earliest time for one that can't be read.
+/// The certificate's expiry; the minimum timestamp if it is unreadable.
 pub(crate) fn not_after(pem: &str) -> Timestamp {
     CertificateFacts::from_pem(pem.as_bytes()).map_or(Timestamp::MIN, |facts| facts.not_after)
 }
@@ -122,10 +122,10 @@ pub(crate) fn each_certificate(pem: &str) -> Vec<String> {
 /// The subjects of new CAs.
 #[derive(Clone, Copy)]
 pub(crate) enum Names<'a> {
-    /// Of the first CAs of this cluster: `fleet peer CA`.
+    /// For the cluster's first CAs: `fleet peer CA`.
     First(&'a str),
-    /// Of later ones, which end in a digest of the key. Revocation lists and verifiers tell
-    /// issuers apart by their names.
+    /// For later CAs, with a key digest appended, because CRLs and verifiers identify issuers by
+    /// name.
     Later(&'a str),
 }
 
@@ -148,9 +148,9 @@ pub(crate) struct Hierarchy {
     pub(crate) chain: String,
     /// One for each purpose.
     pub(crate) intermediates: BTreeMap<Purpose, Ca>,
-    /// The id of the user's CA below which the operator made the intermediates.
+    /// The ID of the external CA under which the operator created the intermediates.
     pub(crate) signer: Option<String>,
-    /// The counters that its CAs were made for.
+    /// The rotation counters that these CAs were created for.
     pub(crate) counters: Counters,
 }
 
@@ -170,7 +170,7 @@ impl Hierarchy {
         Ok(made)
     }
 
-    /// Gives these purposes new intermediates, with new keys.
+    /// Replaces the intermediates for these purposes, with new keys.
     pub(crate) fn replace(
         &mut self,
         purposes: &[Purpose],
@@ -187,7 +187,7 @@ impl Hierarchy {
         Ok(())
     }
 
-    /// This one with new intermediates for the counters that were raised; `None` if none was.
+    /// A copy with new intermediates for the incremented counters; `None` if there are none.
     pub(crate) fn rotated(
         &self,
         wanted: Counters,
@@ -223,15 +223,14 @@ impl Hierarchy {
         self.all().map(|(role, ca)| id(role, &ca.certificate)).collect()
     }
 
-    /// Whether the path from the brokers' certificate to the root has ended, so that nobody can
-    /// verify a broker.
+    /// Whether the server certificate's chain has expired, so that no broker can be verified.
     pub(crate) fn has_ended(&self, now: Timestamp) -> bool {
         let ends =
             [&self.root, self.intermediate(Purpose::Server)].map(|ca| ca.certificate.clone());
         ends.into_iter().chain(each_certificate(&self.chain)).any(|pem| not_after(&pem) <= now)
     }
 
-    /// Signs anew what is due, with the keys and names that are there.
+    /// Re-signs the CAs that are due for renewal, keeping their keys and names.
     pub(crate) fn renew(&mut self, now: Timestamp) -> Result<Option<IssueReason>, PkiError> {
         let mut renewed = None;
         let facts = self.root.facts(ROOT)?;
@@ -256,7 +255,7 @@ impl Hierarchy {
             let not_after = facts.not_after;
             match signer {
                 _ if now < facts.renew_at() => {}
-                // Still valid: its owner has until then to bring a new one.
+                // Still valid: the user has until expiry to provide a new one.
                 None if now < not_after => {}
                 None => {
                     let intermediate = purpose.to_string();

@@ -1,4 +1,5 @@
-//! The CAs that devices depend on. A Secret that has lost one waits for its copy, or for the user's word. Pure.
+//! Detects the loss of a CA that devices depend on. The user must restore it or confirm its
+//! replacement. Pure.
 
 use jiff::Timestamp;
 
@@ -8,18 +9,19 @@ use crate::purpose::Purpose;
 use crate::retired::{Listed, Standing};
 use crate::rotation::News;
 
-/// What is known of the CAs of one Secret, from outside that Secret.
+/// The state of one Secret's CAs, as recorded outside that Secret.
 #[derive(Clone, Copy, Default)]
 pub struct InUse<'a> {
-    /// Whether anybody may hold a certificate of theirs.
+    /// Whether certificates from these CAs may be in use.
     pub is_any: bool,
-    /// As they were last listed; empty if that is not known. The list may be some steps behind.
+    /// The CAs as last listed; empty if unknown. The list may lag by several rotation steps.
     pub cas: &'a [Listed],
-    /// Whether the user has answered with the [`loss_id`].
+    /// Whether the user has confirmed the replacement with the [`loss_id`].
     pub is_given_up: bool,
 }
 
-/// What the user writes to give these CAs of a cluster up. It fits no later loss, so it may stay in a manifest.
+/// The token that confirms replacing these lost CAs. It matches no later loss, so it may stay in a
+/// manifest.
 #[must_use]
 pub fn loss_id(cluster: &str, cas: &[Listed]) -> String {
     let ids: String = cas.iter().map(|ca| ca.id.as_str()).collect();
@@ -27,7 +29,7 @@ pub fn loss_id(cluster: &str, cas: &[Listed]) -> String {
 }
 
 impl InUse<'_> {
-    /// What was read of a Secret. A damaged one that is given up counts as none.
+    /// Treats a damaged Secret as absent once its replacement is confirmed.
     pub(crate) fn usable<T>(
         &self,
         read: Option<Result<T, PkiError>>,
@@ -35,7 +37,7 @@ impl InUse<'_> {
         read.filter(|read| read.is_ok() || !self.is_given_up).transpose()
     }
 
-    /// Checks that the `stored` CAs lock no device out. The news is that the user has allowed it.
+    /// Checks that the `stored` CAs lock out no device. Returns an event for a confirmed loss.
     pub(crate) fn check(
         &self,
         stored: Option<Vec<Listed>>,
@@ -52,15 +54,15 @@ impl InUse<'_> {
         }
     }
 
-    /// A CA that devices depend on, and that no step of a rotation can have taken from `stored`.
+    /// An in-use CA that is missing from `stored`, and that no rotation step can have removed.
     fn lacking(&self, stored: &[Listed], retire: &[String], now: Timestamp) -> Option<String> {
         let is_current = |ca: &&Listed| ca.standing == Standing::Current;
         let named = || self.cas.iter().filter(|ca| retire.contains(&ca.id));
-        // A root that is retired takes others with it.
+        // Retiring a root also removes other CAs.
         if named().any(|ca| !is_current(&ca)) {
             return None;
         }
-        // One that still issues stays, but old CAs below it leave.
+        // An issuing root stays, but the old CAs under it are removed.
         let old_ones_leave = named().next().is_some();
         let has_switched = || {
             let mut issuing = self.cas.iter().filter(is_current);
@@ -73,7 +75,7 @@ impl InUse<'_> {
                 Standing::Next => false,
                 Standing::Current => true,
                 Standing::Retiring => !old_ones_leave,
-                // A switch to a root from outside ends the cross-certificates.
+                // Switching to an external root removes the cross-certificates.
                 Standing::CrossSigning => !old_ones_leave && !has_switched(),
             };
             is_for_devices && stays && ca.until.is_none_or(|until| now < until)

@@ -1,7 +1,7 @@
-//! Which authority is in force, and which one shall follow it. It needs no word of a broker.
+//! Reconciles the current and next CAs with the spec, without querying brokers.
 //!
-//! The operator's own authority lives in one Secret. With an authority from outside it keeps what
-//! is in force in another, so that a change of the user's Secret is a rotation and no swap.
+//! Operator-managed CAs are stored in one Secret. With an external CA, the active CAs are stored in
+//! another, so that editing the user's Secret starts a rotation instead of an immediate swap.
 
 use jiff::Timestamp;
 
@@ -16,69 +16,69 @@ use crate::purpose::Purpose;
 use crate::rotation::News;
 use crate::trial::refusal;
 
-/// What the operator's Secrets hold; `None`: there is no such Secret.
+/// The data of the operator's Secrets; `None` if a Secret does not exist.
 #[derive(Clone, Copy, Default)]
 pub struct Stored<'a> {
-    /// The operator's own authority.
+    /// The operator-managed CAs.
     pub own: Option<&'a SecretData>,
-    /// What is in force of an authority from outside.
+    /// The active CAs derived from an external CA.
     pub in_force: Option<&'a SecretData>,
-    /// The operator's certificate for the admin API. Its issuer is the authority that brokers know.
+    /// The operator's admin API certificate. Its issuer identifies the CA that brokers trust.
     pub admin: Option<&'a SecretData>,
 }
 
 /// Where the CAs come from.
 #[derive(Clone, Copy)]
 pub enum Source<'a> {
-    /// The operator makes them.
+    /// The operator creates them.
     Own,
-    /// This Secret of the user.
+    /// A user-provided Secret.
     Given(&'a SecretData),
-    /// A Secret of the user that is not there.
+    /// A user-provided Secret that does not exist.
     Missing,
 }
 
-/// What the spec asks for.
+/// The desired CA state, from the spec.
 #[derive(Clone, Copy)]
 pub struct Wish<'a> {
-    /// Stands in the subjects.
+    /// Included in the subjects.
     pub cluster_name: &'a str,
-    /// Stands in the name that brokers know each other by.
+    /// Included in the name that brokers verify their peers by.
     pub cluster_id: &'a str,
-    /// The names of the brokers' certificate for clients.
+    /// The names in the brokers' server certificate.
     pub server_names: &'a [String],
     /// Where the CAs come from.
     pub source: Source<'a>,
-    /// A CA whose counter is above the one that it was made for is replaced.
+    /// A CA created for a lower rotation counter is replaced.
     pub counters: Counters,
-    /// The ids of old CAs that leave now.
+    /// The IDs of old CAs to remove now.
     pub retire: &'a [String],
-    /// Whether the cluster was founded. Until then nobody depends on its CAs.
+    /// Whether the cluster is bootstrapped. Nothing depends on its CAs before that.
     pub is_founded: bool,
     /// The CAs that devices depend on.
     pub in_use: InUse<'a>,
 }
 
-/// The authority in force. Store it before any leaf: as [`Stored::own`] for [`Source::Own`], and
-/// then delete the other Secret; otherwise as [`Stored::in_force`].
+/// The active CAs. Store them before any leaf: as [`Stored::own`] for [`Source::Own`], then delete
+/// the other Secret; otherwise as [`Stored::in_force`].
 #[derive(Debug)]
 pub struct Kept<T = Authority> {
-    /// The authority.
+    /// The CAs.
     pub authority: T,
-    /// Why the operator's own CAs were made or renewed.
+    /// Why the operator-managed CAs were created or renewed.
     pub issued: Option<IssueReason>,
     /// The steps of a rotation that were taken.
     pub news: Vec<News>,
-    /// Why the user's Secret was not taken into use.
+    /// Why the user's Secret was rejected.
     pub problem: Option<PkiError>,
 }
 
-/// Makes, checks and renews the authority, begins a rotation that is wished for, and drops old CAs
-/// that are due. [`crate::advance_rotation`] takes the steps in between.
+/// Creates, validates and renews the CAs, starts a requested rotation, and removes old CAs when
+/// due. [`crate::advance_rotation`] performs the steps in between.
 ///
 /// # Errors
-/// There is no authority that can be used: the stored one is lost ([`PkiError::is_loss`]), or none is
-/// stored and the given one is unfit ([`PkiError::is_of_given_authority`]).
+/// No CA is usable: the stored one is lost ([`PkiError::is_loss`]), or none is stored and the
+/// external one is invalid ([`PkiError::is_of_given_authority`]).
 pub fn keep_authority(
     stored: Stored<'_>,
     wish: &Wish<'_>,
@@ -106,7 +106,7 @@ pub fn keep_authority(
     Ok(kept)
 }
 
-/// `left`: what was in force while the spec named an authority from outside.
+/// `left`: the CAs that were active while the spec referenced an external CA.
 fn keep_own(
     own: Option<Authority>,
     left: Option<Authority>,
@@ -119,7 +119,7 @@ fn keep_own(
     let replaced = wish.in_use.check(stored, wish.retire, now)?;
     let mut kept = match (own, left) {
         (own, Some(left)) => {
-            // Devices may still know the root that the operator had before.
+            // Devices may still trust the operator's previous root.
             let mut earlier =
                 own.into_iter().flat_map(|own| own.next.into_iter().chain([own.current]));
             let mut wanted = match earlier.find(|earlier| earlier.root.key.is_some()) {
@@ -170,7 +170,7 @@ fn keep_given(
     let base = match in_force {
         Some(in_force) if in_force.revision >= own_revision => Some(in_force),
         Some(_) => own,
-        // It may lie there unused since the spec named another one.
+        // It may have been unused since the spec switched to an external CA.
         None => own.filter(|own| {
             let retired = admin_leaf(stored).is_some_and(|leaf| own.has_retired_issuer_of(leaf));
             retired || is_known_to_brokers(&own.current, stored)
@@ -189,7 +189,7 @@ fn keep_given(
             Ok((wanted, given))
         }),
         Source::Own | Source::Missing => {
-            Err(crate::fitness::unfit("the Secret", "it is not there: create it"))
+            Err(crate::fitness::unfit("the Secret", "it does not exist: create it"))
         }
     };
     let found = base.as_ref().map(Authority::listed);
@@ -204,7 +204,7 @@ fn keep_given(
             kept
         }
     };
-    // Four intermediates are all in the user's Secret. Those below one CA can't be made again.
+    // Four external intermediates can be re-read. Those under a single CA cannot be recreated.
     let four = || kept.authority.has_foreign_intermediates().then(|| kept.authority.listed());
     let replaced = wish.in_use.check(found.or_else(four), wish.retire, now)?;
     kept.news.extend(replaced);
@@ -243,8 +243,8 @@ impl Kept {
         }
     }
 
-    /// No broker can be asked once its chain has ended, or forbids one of its names. Waiting for
-    /// their word would never end.
+    /// Switches at once if the brokers' chain has expired or forbids one of their names: they
+    /// cannot be queried, so the rotation would wait forever.
     fn switch_if_unverifiable(&mut self, wish: &Wish<'_>, now: Timestamp) -> Result<(), PkiError> {
         let Authority { current, next: Some(next), .. } = &self.authority else { return Ok(()) };
         let is_refused = |cas: &Hierarchy| refusal(cas, Purpose::Server, wish, now).is_some();

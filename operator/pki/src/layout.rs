@@ -1,9 +1,9 @@
-//! An authority as the entries of a Secret. Pure.
+//! The layout of a CA Secret. Pure.
 //!
-//! | entries | hold |
+//! | entries | content |
 //! |---|---|
-//! | `root.*`, `<purpose>.*`, `chain.crt` | the CAs that issue. An older operator reads these alone |
-//! | the same with `next.` before them | those that will |
+//! | `root.*`, `<purpose>.*`, `chain.crt` | the issuing CAs. An older operator reads only these |
+//! | the same, prefixed with `next.` | the next CAs |
 //! | `old.<id>.crt`, `.key`, `.cross.crt` | a retired CA |
 //! | `rotation.json` | counters and dates |
 
@@ -48,7 +48,7 @@ pub(crate) struct Marks {
     counters: Counters,
 }
 
-/// Whether an entry of this name is one that comes and goes with an authority's rotations.
+/// Whether CA rotations add and remove entries of this name.
 #[must_use]
 pub fn is_authority_entry(name: &str) -> bool {
     let is_of_rotation = name.starts_with(NEXT) || name.starts_with("old.");
@@ -158,11 +158,11 @@ fn optional_certificate(data: &SecretData, entry: &str) -> Result<Option<String>
     data.contains_key(entry).then(|| read_certificate(data, entry)).transpose()
 }
 
-/// A certificate that may sign others, as text.
+/// Reads a CA certificate as text.
 pub(crate) fn read_certificate(data: &SecretData, entry: &str) -> Result<String, PkiError> {
     let content = data.get(entry).ok_or_else(|| broken(entry, MISSING))?;
     if !certificate::is_authority(content).map_err(|problem| broken(entry, problem))? {
-        return Err(broken(entry, "the certificate is not one of an authority"));
+        return Err(broken(entry, "it is not a CA certificate"));
     }
     String::from_utf8(content.clone()).map_err(|_| broken(entry, "it is not text"))
 }

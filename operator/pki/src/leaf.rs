@@ -1,4 +1,4 @@
-//! Leaf certificates: what is wanted, and whether a stored one serves.
+//! Issues leaf certificates, and checks whether a stored one is still suitable.
 
 use std::time::Duration;
 
@@ -14,32 +14,31 @@ use crate::purpose::Purpose;
 
 const LIFETIME_MIN: Duration = Duration::from_secs(3_600);
 const LIFETIME_MAX: Duration = Duration::from_secs(87_600 * 3_600);
-/// How far a stored lifetime may be from the wanted one before it counts as changed: the backdating
-/// of the validity's start.
+/// Tolerance when comparing stored and desired lifetimes, to allow for backdating.
 const LIFETIME_TOLERANCE: i64 = 600;
 
-/// What is wanted of a leaf certificate.
+/// The desired properties of a leaf certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeafRequest {
-    /// What it is for: decides the signing intermediate and the key usages.
+    /// Determines the signing intermediate and the key usages.
     pub purpose: Purpose,
     /// The subject's common name; not empty.
     pub common_name: String,
     /// Subject alternative names: DNS names and IP addresses, in any order.
     pub names: Vec<String>,
-    /// From issue to end; 1 h to 87600 h.
+    /// The validity period; 1 h to 87600 h.
     pub lifetime: Duration,
 }
 
 impl LeafRequest {
-    /// The certificate that a cluster's brokers show to MQTT clients and on the admin API.
+    /// The server certificate that brokers present to MQTT clients and on the admin API.
     #[must_use]
     pub fn server(cluster_name: &str, names: Vec<String>, lifetime: Duration) -> Self {
         Self { purpose: Purpose::Server, common_name: cluster_name.to_owned(), names, lifetime }
     }
 
-    /// The certificate by which a broker and its peers know each other: the common name is the
-    /// broker's name, the first alternative name is [`LeafRequest::peer_name`].
+    /// A broker's peer certificate: the common name is the broker's name, and the first alternative
+    /// name is [`LeafRequest::peer_name`].
     #[must_use]
     pub fn peer(
         broker_name: &str,
@@ -74,19 +73,19 @@ impl LeafRequest {
     }
 }
 
-/// A leaf certificate with its key and what it leads to.
+/// A leaf certificate with its key and trust anchors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leaf {
     /// The leaf and its intermediate, and the leaf's key.
     pub pair: KeyPairPem,
-    /// What the holder trusts, PEM: for a peer the peer intermediates, otherwise the roots.
+    /// The trust anchors, PEM: the peer intermediates for a peer, otherwise the roots.
     pub ca: String,
-    /// What the leaf says.
+    /// The parsed certificate.
     pub facts: CertificateFacts,
 }
 
 impl Leaf {
-    /// What its Secret holds: `tls.crt` (leaf and intermediate), `tls.key`, `ca.crt`.
+    /// The data of its Secret: `tls.crt` (leaf and intermediate), `tls.key`, `ca.crt`.
     #[must_use]
     pub fn secret_data(&self) -> SecretData {
         SecretData::from([
@@ -97,15 +96,15 @@ impl Leaf {
     }
 }
 
-/// Keeps the stored leaf when it serves, and otherwise issues one.
+/// Keeps the stored leaf if it is still suitable; otherwise issues a new one.
 ///
-/// A stored leaf serves when certificate and key can be read and belong together, the authority's
-/// intermediate signed it, names and lifetime are the wanted ones, and its renewal is not due. A
-/// changed `ca.crt` or chain alone is written without a new key.
+/// A leaf is kept if its certificate and key are readable and match, the current intermediate
+/// signed it, its names and lifetime are as desired, and renewal is not due. A change to only
+/// `ca.crt` or the chain keeps the key.
 ///
 /// # Errors
-/// [`PkiError::InvalidName`], [`PkiError::EmptyCommonName`], [`PkiError::LifetimeOutOfBounds`] for
-/// a request that can't be met; [`PkiError::Issue`], [`PkiError::TimeOutOfBounds`] as named.
+/// [`PkiError::InvalidName`], [`PkiError::EmptyCommonName`] or [`PkiError::LifetimeOutOfBounds`]
+/// for an invalid request; also [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
 pub fn ensure_leaf(
     existing: Option<&SecretData>,
     authority: &Authority,
@@ -150,7 +149,7 @@ fn stored(
     let anchor = authority.trust_anchor_pem(wanted.purpose).as_bytes();
     if !certificate::is_signed_by(crt, anchor).map_err(broken)? {
         if authority.has_retired_issuer_of(crt) {
-            return Err(IssueReason::Changed { what: "its authority was rotated".to_owned() });
+            return Err(IssueReason::Changed { what: "its CA was rotated".to_owned() });
         }
         return Err(IssueReason::ForeignIssuer);
     }
@@ -163,7 +162,7 @@ fn stored(
     Ok(Leaf { pair, ca: ca(authority, wanted.purpose), facts })
 }
 
-/// What of the wanted names and lifetime the stored leaf does not have, in words.
+/// Describes how the stored leaf's names or lifetime differ from the desired ones.
 pub(crate) fn difference(facts: &CertificateFacts, wanted: &LeafRequest) -> Option<String> {
     if facts.common_name != wanted.common_name {
         return Some(format!(
@@ -187,7 +186,7 @@ pub(crate) fn difference(facts: &CertificateFacts, wanted: &LeafRequest) -> Opti
     None
 }
 
-/// The names as a certificate gives them back: lower case, IP addresses in short form, sorted.
+/// Normalises names as parsing does: lower case, IP addresses in short form, sorted.
 fn normalised(names: &[String]) -> Vec<String> {
     let mut names: Vec<String> = names
         .iter()
@@ -201,8 +200,8 @@ fn normalised(names: &[String]) -> Vec<String> {
     names
 }
 
-/// The leaf with the authority's current intermediate behind it: one that was renewed with its own
-/// key leaves the leaf valid and changes only what follows it.
+/// Appends the current intermediate to the leaf. Renewing an intermediate with the same key leaves
+/// the leaf valid and changes only the chain.
 fn with_current_chain(
     mut leaf: Leaf,
     data: &SecretData,
@@ -214,7 +213,7 @@ fn with_current_chain(
     if leaf.secret_data().iter().all(|(name, content)| data.get(name) == Some(content)) {
         return Ensured::Unchanged(leaf);
     }
-    let what = "the certificates of its authority changed".to_owned();
+    let what = "its CA certificates changed".to_owned();
     Ensured::Issued { value: leaf, reason: IssueReason::Changed { what } }
 }
 

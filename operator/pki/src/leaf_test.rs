@@ -1,4 +1,4 @@
-//! Leaves: kept while they serve, issued with a reason when they don't.
+//! Tests when leaf certificates are kept, and when and why they are reissued.
 
 use std::time::Duration;
 

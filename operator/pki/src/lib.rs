@@ -1,21 +1,19 @@
 //! Certificate authorities, leaf certificates and their renewal.
 //!
-//! One root signs four intermediates, one for each [`Purpose`]; an intermediate signs leaves. Every
-//! side of the product trusts one intermediate only, so that a certificate made for one purpose
-//! opens no other door:
+//! One root signs four intermediates, one for each [`Purpose`], and the intermediates sign leaves.
+//! Each verifier has its own trust anchor, so a certificate is valid for one purpose only:
 //!
-//! | who checks | trust anchor | leaf |
+//! | verifier | trust anchor | leaf |
 //! |---|---|---|
-//! | an MQTT client, of a broker | root (`ca.crt`) | [`Purpose::Server`] |
-//! | a broker, of another broker | peer intermediate | [`Purpose::Peer`] |
-//! | a broker, of an MQTT client | client intermediate | [`Purpose::Client`] |
-//! | the admin API, of the operator | admin intermediate | [`Purpose::Admin`] |
+//! | MQTT client, verifying a broker | root (`ca.crt`) | [`Purpose::Server`] |
+//! | broker, verifying a peer | peer intermediate | [`Purpose::Peer`] |
+//! | broker, verifying an MQTT client | client intermediate | [`Purpose::Client`] |
+//! | admin API, verifying the operator | admin intermediate | [`Purpose::Admin`] |
 //!
-//! The entry points are [`keep_authority`], [`ensure_leaf`] and, once the brokers were asked,
-//! [`advance_rotation`]: what a Secret holds and what is wanted go in, what the Secret shall hold and
-//! why comes out. Time is passed in; the only impurity
-//! is the random numbers that new keys and serial numbers need. Nothing here reads or writes a
-//! Secret or a file.
+//! The entry points are [`keep_authority`], [`ensure_leaf`] and, after querying the brokers,
+//! [`advance_rotation`]. They take a Secret's data and the desired state, and return the new data
+//! with a reason. Time is a parameter; the only impurity is randomness for keys and serial numbers.
+//! This crate does not access Secrets or files.
 
 mod adopt;
 mod authority;

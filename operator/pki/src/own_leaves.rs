@@ -1,4 +1,4 @@
-//! Tells the certificates of a cluster's brokers and administrators from those of MQTT clients. Pure.
+//! Distinguishes broker and administrator certificates from MQTT client certificates. Pure.
 
 use broker_certificates::name;
 use rustls_pki_types::CertificateDer;
@@ -11,7 +11,7 @@ use crate::purpose::Purpose;
 /// The common name of the operator's certificate for the admin API.
 const OPERATOR: &str = "mqtt-operator";
 
-/// What tells them.
+/// Recognises a cluster's broker and administrator certificates.
 #[derive(Debug)]
 pub struct OwnLeaves<'a> {
     cluster_name: &'a str,
@@ -39,7 +39,7 @@ impl<'a> OwnLeaves<'a> {
         );
         let usage = leaf.extended_key_usage().ok().flatten();
         let is_server = name == self.cluster_name && usage.is_some_and(|it| !it.value.client_auth);
-        // A user's CA may sign for clients too, so there the subject must tell.
+        // An external CA may also sign client certificates, so check the subject.
         let has_role =
             leaf.subject().iter_organizational_unit().any(|it| text(it).starts_with("dunlin:"));
         let is_admin = common_name(leaf.issuer())

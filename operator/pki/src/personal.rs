@@ -16,7 +16,7 @@ pub struct SigningRequest {
 }
 
 impl SigningRequest {
-    /// Makes the key and the request.
+    /// Generates the key and the request.
     ///
     /// # Errors
     /// [`PkiError::Issue`].
@@ -50,7 +50,7 @@ pub struct Holder {
     pub unit: String,
     /// The subject's organisation, which names the cluster.
     pub organisation: String,
-    /// From issue to end.
+    /// The validity period.
     pub lifetime: Duration,
 }
 
@@ -74,7 +74,7 @@ pub fn sign_personal(
     let leaf = params.signed_by(&key, &authority.issuer(Purpose::Admin)?).map_err(failed)?.pem();
     let roots = authority.root_bundle_pem();
     let chain = [&leaf, authority.trust_anchor_pem(Purpose::Admin), &roots];
-    // The files of a given authority may lack their last line break.
+    // External CA files may lack a trailing newline.
     Ok(chain.map(|pem| pem.trim_end().to_owned() + "\n").concat())
 }
 

@@ -1,20 +1,20 @@
-//! What a certificate is for. Pure.
+//! Certificate purposes: server, peer, client and admin. Pure.
 
 use rcgen::ExtendedKeyUsagePurpose;
 
-/// What an intermediate and the leaves below it are for.
+/// The purpose of an intermediate and its leaves.
 ///
-/// The extended key usage stands in the intermediate as well as in the leaf: verifiers then refuse
-/// a leaf of another purpose even where the whole chain is trusted through the root.
+/// Both the intermediate and the leaf carry the extended key usage, so verifiers reject a leaf of
+/// another purpose even if they trust the root.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Purpose {
-    /// A broker towards MQTT clients and callers of the admin API.
+    /// Authenticates a broker to MQTT clients and admin API callers.
     Server,
-    /// A broker towards other brokers of its cluster, as the dialling and as the accepting side.
+    /// Authenticates a broker to its peers, as both TLS client and server.
     Peer,
-    /// An MQTT client towards a broker; the common name is the username.
+    /// Authenticates an MQTT client to a broker; the common name is the username.
     Client,
-    /// The operator towards the brokers' admin API.
+    /// Authenticates the operator to the brokers' admin API.
     Admin,
 }
 
@@ -22,7 +22,7 @@ impl Purpose {
     /// All purposes, in the order in which they are issued.
     pub const ALL: [Self; 4] = [Self::Server, Self::Peer, Self::Client, Self::Admin];
 
-    /// The purpose as a key of the authority's Secret uses it: `server`, `peer`, `client`, `admin`.
+    /// The name used in the CA Secret's keys: `server`, `peer`, `client`, `admin`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

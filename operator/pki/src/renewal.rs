@@ -1,8 +1,8 @@
-//! When a certificate is renewed. Pure.
+//! Computes certificate renewal times. Pure.
 
 use jiff::{SignedDuration, Timestamp};
 
-/// The share of a lifetime, in percent, by which renewals are spread ahead of two thirds.
+/// The maximum jitter, as a percentage of the lifetime, by which a renewal is brought forward.
 const JITTER_PERCENT: i64 = 5;
 
 /// When a certificate of this validity is renewed: at two thirds of its life, brought forward by up

@@ -1,4 +1,4 @@
-//! The CAs that issue nothing any more: how they get there, and when they leave.
+//! Retired CAs, which are trusted but no longer issue: their retirement and removal.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::error::PkiError;
 use crate::hierarchy::{Ca, Hierarchy, ROOT, id, not_after};
 use crate::purpose::Purpose;
 
-/// How many old roots a broker's chain leads to. Verifiers limit the length of a path.
+/// Maximum number of old roots that a broker's chain leads to. Verifiers limit path length.
 const CROSS_CERTIFICATES_MAX: usize = 3;
-/// How many retired CAs hold the next rotation back. They all stand in one Secret.
+/// The number of retired CAs that blocks the next rotation. They must fit in one Secret.
 const RETIRED_MAX: usize = 64;
-/// How long an old admin intermediate stays: a personal certificate lives an hour, and a backup Job
-/// keeps the certificate that it began with.
+/// How long an old admin intermediate stays trusted: a personal certificate is valid for an hour,
+/// and a backup Job keeps the certificate that it started with.
 const ADMIN_STAYS: Duration = Duration::from_hours(24);
-/// Added to the lifetimes of leaves, for clocks that differ.
+/// Added to leaf lifetimes to allow for clock skew.
 pub(crate) const MARGIN: Duration = Duration::from_hours(1);
 
-/// What is noted of a retired CA.
+/// The stored metadata of a retired CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Record {
@@ -30,19 +30,19 @@ pub(crate) struct Record {
     below: String,
     /// Whether others than the operator may have issued with it.
     is_foreign: bool,
-    /// When the last leaf below it ends, Unix seconds. `None` while brokers may still serve one.
+    /// When its last leaf expires, in Unix seconds. `None` while brokers may still serve one.
     until: Option<i64>,
     /// A root that has left the bundle. Brokers still serve its cross-certificate.
     pub(crate) is_cross_only: bool,
 }
 
-/// A CA that issues nothing any more.
+/// A CA that no longer issues certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Retired {
     pub(crate) record: Record,
     /// Only a client intermediate keeps its key, to sign its revocation list.
     pub(crate) ca: Ca,
-    /// Of a root: the root that followed it, signed by this one.
+    /// For a root: the cross-certificate that it signed for its successor.
     pub(crate) cross: Option<String>,
 }
 
@@ -52,29 +52,29 @@ impl Retired {
     }
 }
 
-/// The part that a CA has.
+/// A CA's state in the rotation lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It is trusted, and issues nothing yet.
+    /// Trusted, but not yet issuing.
     Next,
-    /// It issues.
+    /// Issuing.
     Current,
-    /// It is trusted, and issues nothing any more.
+    /// Trusted, but no longer issuing.
     Retiring,
-    /// An old root that has left the bundle. Devices that hold only this one still connect.
+    /// An old root that was removed from the bundle. Devices that trust only it still connect.
     CrossSigning,
 }
 
-/// A CA of an authority, for its status.
+/// A CA as listed in the status.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
-    /// What names it in the spec, as `root-3fa2b1c4d5e6f708`.
+    /// The ID used in the spec, such as `root-3fa2b1c4d5e6f708`.
     pub id: String,
-    /// Its part.
+    /// Its lifecycle state.
     pub standing: Standing,
-    /// The counter that it was made for; `None` for an old one.
+    /// The rotation counter that it was created for; `None` for a retired CA.
     pub counter: Option<u32>,
-    /// When an old one leaves by itself, once that is known.
+    /// When a retired CA will be removed automatically, if known.
     pub until: Option<Timestamp>,
 }
 
@@ -91,7 +91,7 @@ impl Listed {
 }
 
 impl Authority {
-    /// Every CA: the next ones, those that issue, the old ones.
+    /// All CAs: next, issuing and retired.
     #[must_use]
     pub fn listed(&self) -> Vec<Listed> {
         let list = |hierarchy: &Hierarchy, standing: Standing| -> Vec<Listed> {
@@ -132,7 +132,7 @@ impl Authority {
         self.retired.iter().any(|old| signed(old) == Ok(true))
     }
 
-    /// Whether the current root can vouch for that of `next` towards devices.
+    /// Whether the current root can cross-sign the root of `next`.
     pub(crate) fn can_cross_sign(&self, next: &Hierarchy) -> bool {
         let root = &self.current.root;
         let limits_paths = first_certificate(root.certificate.as_bytes()).is_ok_and(|der| {
@@ -141,7 +141,7 @@ impl Authority {
         root.key.is_some() && next.root.key.is_some() && !limits_paths
     }
 
-    /// The old CA that must leave before `next` can issue.
+    /// The old CA that must be removed before `next` can issue.
     pub(crate) fn in_the_way_of(&self, next: &Hierarchy) -> Option<&str> {
         let crosses: Vec<&Retired> =
             self.retired.iter().filter(|old| old.cross.is_some()).collect();
@@ -154,7 +154,7 @@ impl Authority {
         oldest.map(|old| old.record.id.as_str())
     }
 
-    /// Lets the next CAs issue, and retires those that they replace. Returns the ids of the new ones.
+    /// Activates the next CAs and retires those that they replace. Returns the new CAs' IDs.
     pub(crate) fn switch(&mut self, now: Timestamp) -> Result<Vec<String>, PkiError> {
         let Some(next) = self.next.clone() else { return Ok(Vec::new()) };
         let (before, after) = (self.current.ids(), next.ids());
@@ -167,7 +167,7 @@ impl Authority {
             cross =
                 Some(old.cross_certificate(&next.root.facts(ROOT)?.common_name, &new.key, now)?);
         }
-        // A CA that the user has brought back is no longer an old one.
+        // A CA that the user has reinstated is no longer retired.
         self.retired.retain(|old| !after.contains(&old.record.id));
         for ((role, ca), id) in self.current.all().zip(before.clone()) {
             if after.contains(&id) {
@@ -186,8 +186,8 @@ impl Authority {
         Ok(after.into_iter().filter(|id| !before.contains(id)).collect())
     }
 
-    /// Notes that no broker serves a leaf of a retired CA any more. Nobody else holds leaves of the
-    /// server and peer intermediates, so those leave. `lifetime` is the longest of any leaf.
+    /// Records that no broker still serves a leaf of a retired CA. Only brokers have server and
+    /// peer leaves, so those intermediates are removed. `lifetime` is the longest leaf lifetime.
     pub(crate) fn end_reissue(&mut self, lifetime: Duration, now: Timestamp) {
         let gone = [Purpose::Server, Purpose::Peer].map(Purpose::as_str);
         self.retired.retain(|old| !gone.contains(&old.role()));
@@ -207,8 +207,8 @@ impl Authority {
         }
     }
 
-    /// Drops the old CAs whose leaves have ended, and those that are `named`, or whose root is.
-    /// Returns their ids.
+    /// Removes the old CAs whose leaves have expired, and those that are `named` directly or by
+    /// their root. Returns their IDs.
     pub(crate) fn drop_retired(&mut self, named: &[String], now: Timestamp) -> Vec<String> {
         let mut dropped = Vec::new();
         self.retired.retain_mut(|old| {
@@ -218,7 +218,7 @@ impl Authority {
             if !is_named && now.as_second() < until {
                 return true;
             }
-            // Nobody can tell which roots devices hold, so time alone cuts none off.
+            // The roots that devices trust are unknown, so a valid cross-certificate is kept.
             let stays = !is_named && old.cross.is_some() && now < not_after(&old.ca.certificate);
             if !stays || !record.is_cross_only {
                 dropped.push(record.id.clone());

@@ -1,13 +1,13 @@
-//! The steps of a rotation that wait for the brokers. Pure, but for a serial number.
+//! The CA rotation steps that depend on broker reports. Pure, except for a serial number.
 //!
-//! | phase | holds while | ends when |
+//! | phase | active while | ends when |
 //! |---|---|---|
 //! | Trusting | there are next CAs | every broker trusts them, and devices can verify the next root |
-//! | Issuing | an old CA has no date yet | every broker serves leaves of the new CAs |
-//! | Retiring | an old CA is trusted | its leaves have ended, or the user names it |
+//! | Issuing | an old CA has no removal date | every broker serves leaves of the new CAs |
+//! | Retiring | an old CA is trusted | its leaves have expired, or the user retires it |
 //!
-//! The phase follows from the stored authority, and its end from what brokers report. Each step is
-//! one write, so the operator can stop between any two.
+//! The phase is derived from the stored CAs, and its completion from broker reports. Each step is a
+//! single write, so the operator can stop between any two.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -22,26 +22,26 @@ use crate::error::PkiError;
 use crate::hierarchy::{Counters, Hierarchy};
 use crate::purpose::Purpose;
 
-/// What `Retiring` waits for.
-pub(crate) const OLD_CAS_STAY: &str = "old CAs stay until their certificates have ended, or until \
-    spec.tls.authority.rotation.retire names them";
+/// The status message for the `Retiring` phase.
+pub(crate) const OLD_CAS_STAY: &str = "old CAs remain trusted until their certificates have \
+    expired, or until they are listed in spec.tls.authority.rotation.retire";
 
-/// What a broker reports: fingerprints of its leaves, and digests of its files with trust anchors.
+/// A broker's TLS state: fingerprints of its leaves, and digests of its trust bundles.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Its certificate for clients.
+    /// The server certificate.
     pub server: Option<String>,
-    /// Its certificate for other brokers.
+    /// The peer certificate.
     pub peer: Option<String>,
-    /// `None`: no listener asks for certificates.
+    /// The client trust bundle; `None` if no listener requests certificates.
     pub client_trust: Option<String>,
-    /// Of callers of the admin API.
+    /// The admin API trust bundle.
     pub admin_trust: Option<String>,
-    /// Of other brokers.
+    /// The peer trust bundle.
     pub peer_trust: Option<String>,
     /// The fingerprint of the CA that it enrols devices with.
     pub enrolment_ca: Option<String>,
-    /// Those of the enrolment CAs whose devices it admits.
+    /// The fingerprints of the enrolment CAs that it trusts.
     pub enrolment_trust: BTreeSet<String>,
 }
 
@@ -50,11 +50,11 @@ pub struct Seen {
 pub struct Broker {
     /// Its name.
     pub name: String,
-    /// `None`: it does not answer.
+    /// `None` if the broker is unreachable.
     pub seen: Option<Seen>,
 }
 
-/// What a step is derived from, beside the authority.
+/// The inputs to a rotation step, other than the CAs.
 #[derive(Debug, Clone, Copy)]
 pub struct Facts<'a> {
     /// Every broker.
@@ -64,39 +64,39 @@ pub struct Facts<'a> {
     pub leaves: Option<&'a [String]>,
     /// The longest lifetime of any leaf, those of users included.
     pub leaf_lifetime_max: Duration,
-    /// The id of the root that all devices trust, as the user says.
+    /// The ID of the root that the user has confirmed all devices trust.
     pub trusted_root: Option<&'a str>,
     /// The counters of the spec.
     pub counters: Counters,
 }
 
-/// Where a rotation stands.
+/// The phase of a CA rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// No rotation is under way.
     Stable,
-    /// The next CAs are being trusted everywhere.
+    /// The next CAs are being distributed to all trust bundles.
     Trusting,
-    /// Their leaves are being served everywhere.
+    /// Leaves from the new CAs are being rolled out.
     Issuing,
-    /// Old CAs stay for the leaves that others hold.
+    /// Old CAs remain trusted for leaves that are still in use.
     Retiring,
 }
 
-/// A step that was taken, with the ids of the CAs that it concerns.
+/// A completed rotation step, with the IDs of the affected CAs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum News {
     /// Next CAs were added to the bundles.
     Started(Vec<String>),
-    /// They were removed again, before they issued anything.
+    /// The next CAs were removed before they issued anything.
     Cancelled,
-    /// They issue.
+    /// The next CAs became the issuing CAs.
     Switched(Vec<String>),
-    /// Every broker serves their leaves.
+    /// Every broker serves leaves from the new CAs.
     Served,
-    /// Old CAs left the bundles.
+    /// Old CAs were removed from the bundles.
     Retired(Vec<String>),
-    /// The user has given up CAs that were lost.
+    /// The user confirmed the replacement of lost CAs.
     Replaced,
 }
 
@@ -118,36 +118,38 @@ impl News {
 impl fmt::Display for News {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Started(ids) => write!(f, "a rotation begins: trusting {}", ids.join(", ")),
-            Self::Cancelled => write!(f, "the rotation is cancelled: the CAs in force stay"),
-            Self::Switched(ids) => write!(f, "certificates now come from {}", ids.join(", ")),
-            Self::Served => write!(f, "every broker serves certificates of the new CAs"),
-            Self::Retired(ids) => write!(f, "removed from the bundles: {}", ids.join(", ")),
-            Self::Replaced => write!(f, "a lost CA is given up: its devices need new certificates"),
+            Self::Started(ids) => write!(f, "CA rotation started: trusting {}", ids.join(", ")),
+            Self::Cancelled => write!(f, "CA rotation cancelled: the current CAs remain active"),
+            Self::Switched(ids) => write!(f, "certificates are now issued by {}", ids.join(", ")),
+            Self::Served => write!(f, "every broker serves certificates from the new CAs"),
+            Self::Retired(ids) => write!(f, "removed from the CA bundles: {}", ids.join(", ")),
+            Self::Replaced => {
+                write!(f, "a lost CA was replaced: its devices need new certificates")
+            }
         }
     }
 }
 
-/// What came of looking at a rotation.
+/// The result of evaluating a rotation.
 #[derive(Debug)]
 pub struct Progress<T = Authority> {
     /// The phase before the step.
     pub phase: Phase,
-    /// What it waits for, in words.
+    /// Describes what the rotation is waiting for.
     pub message: String,
     /// The brokers that it waits for.
     pub waiting_for: Vec<String>,
-    /// The authority to store, if a step is due.
+    /// The CAs to store, if a step is due.
     pub step: Option<(T, News)>,
 }
 
-/// The digest that a broker reports of a file with trust anchors.
+/// The digest that a broker reports for a trust bundle.
 #[must_use]
 pub fn trust_digest(pem: &str) -> String {
     HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, pem.as_bytes()).as_ref())
 }
 
-/// Takes the next step of a rotation if the facts allow it, and otherwise says what it waits for.
+/// Advances the rotation by one step if possible; otherwise reports what it is waiting for.
 ///
 /// # Errors
 /// [`PkiError::Issue`] or [`PkiError::TimeOutOfBounds`]: the cross-certificate can't be made.
@@ -176,7 +178,7 @@ pub fn advance_rotation(
             .insert(0, "certificates can't be written: see the condition CertificatesValid".into());
     }
     if facts.brokers.is_empty() {
-        waits.push("no broker runs".into());
+        waits.push("no broker is running".into());
     }
     if let (Phase::Trusting, Some(next)) = (phase, &authority.next) {
         waits.extend(user_must(authority, next, facts));
@@ -195,7 +197,7 @@ pub fn advance_rotation(
     Ok(Progress { phase, message: news.to_string(), waiting_for, step: Some((after, news)) })
 }
 
-/// The brokers that are behind, each with what it lacks.
+/// The brokers that are not ready for the next step, each with the reason.
 fn behind(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<(String, String)> {
     let digest = |purpose| Some(trust_digest(&authority.trust_bundle_pem(purpose)));
     let (client, admin, peer) =
@@ -213,7 +215,7 @@ fn behind(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<(String
         };
         let trusts_clients = seen.client_trust.is_none() || seen.client_trust == client;
         if !trusts_clients || seen.admin_trust != admin || seen.peer_trust != peer {
-            return Some("has not loaded the bundles of CAs yet");
+            return Some("has not loaded the CA bundles yet");
         }
         let serves = || is_new(Purpose::Server, &seen.server) && is_new(Purpose::Peer, &seen.peer);
         (phase == Phase::Issuing && !serves()).then_some("does not serve its new certificates yet")
@@ -228,7 +230,7 @@ fn is_issued_by(authority: &Authority, purpose: Purpose, leaf: &str) -> bool {
     is_signed_by(leaf.as_bytes(), authority.trust_anchor_pem(purpose).as_bytes()) == Ok(true)
 }
 
-/// What the user must do before the next CAs can issue.
+/// The user action required before the next CAs can issue.
 fn user_must(authority: &Authority, next: &Hierarchy, facts: &Facts<'_>) -> Option<String> {
     let root = next.root_id();
     let is_verifiable = root == authority.current.root_id()
@@ -236,7 +238,7 @@ fn user_must(authority: &Authority, next: &Hierarchy, facts: &Facts<'_>) -> Opti
         || facts.trusted_root == Some(root.as_str());
     if !is_verifiable {
         return Some(format!(
-            "devices need the next root: give them the new ca.crt, then set \
+            "devices need the next root: install the new ca.crt on them, then set \
              spec.tls.authority.rotation.trustedRoot to {root}"
         ));
     }
@@ -247,7 +249,7 @@ pub(crate) fn must_retire(oldest: &str) -> String {
     format!("too many old CAs are in use: add {oldest} to spec.tls.authority.rotation.retire")
 }
 
-/// What there is to say while no step waits.
+/// The status messages while no step is pending.
 fn at_rest(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<String> {
     let mut said = Vec::new();
     if phase == Phase::Retiring {
@@ -257,7 +259,7 @@ fn at_rest(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<String
     let is_root_raised = facts.counters.root > current.counters.root && current.root.key.is_none();
     let is_other_raised = !facts.counters.raised_above(current.counters).is_empty();
     if is_root_raised || is_other_raised && authority.has_foreign_intermediates() {
-        said.push("a raised counter can't replace a CA that you brought: change its Secret".into());
+        said.push("a rotation counter cannot replace an external CA: change its Secret".into());
     }
     said
 }

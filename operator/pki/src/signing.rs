@@ -1,4 +1,4 @@
-//! Signs the certificates of authorities: roots, intermediates, and one root by another.
+//! Signs CA certificates: roots, intermediates and cross-certificates.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ use crate::error::PkiError;
 use crate::purpose::Purpose;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// How long a root lives. Devices hold it, so it outlives them.
+/// The lifetime of a root. It is installed on devices, so it must outlive them.
 const ROOT_LIFETIME: Duration = DAY.saturating_mul(20 * 365);
-/// How long an intermediate lives.
+/// The lifetime of an intermediate.
 const INTERMEDIATE_LIFETIME: Duration = DAY.saturating_mul(5 * 365);
 
-/// An authority that signs other authorities.
+/// A CA that signs other CAs.
 pub(crate) struct Signer {
     /// Its certificate, PEM.
     pub(crate) certificate: String,
@@ -43,7 +43,7 @@ impl Signer {
             .map_err(|source| PkiError::Issue { what: format!("{purpose} intermediate"), source })
     }
 
-    /// Another root as an intermediate of this one, for devices that hold only this one.
+    /// Cross-signs another root, for devices that trust only this one.
     pub(crate) fn cross_certificate(
         &self,
         name: &str,

@@ -1,4 +1,5 @@
-//! Tries CAs from outside: issues a leaf, and verifies it as brokers, devices and the operator would.
+//! Dry run for external CAs: issues a leaf, and verifies it as brokers, devices and the operator
+//! would.
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ pub(crate) fn refusal(
     now: Timestamp,
 ) -> Option<Fault> {
     let path = path(hierarchy, purpose);
-    // A clock that was set back says nothing about the CAs.
+    // A clock that was set back must not cause the CAs to be rejected.
     let facts = path.iter().filter_map(|pem| CertificateFacts::from_pem(pem.as_bytes()).ok());
     let now = facts.map(|facts| facts.not_before).fold(now, Timestamp::max);
     let names = match purpose {

@@ -1,4 +1,4 @@
-//! What a verifier makes of the certificates: each trust anchor accepts its own purpose only.
+//! Tests that each trust anchor accepts only certificates of its own purpose.
 
 use std::sync::Arc;
 use std::time::Duration;

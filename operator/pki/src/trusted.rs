@@ -1,6 +1,7 @@
-//! Checks the CAs, revocation lists and keys of users' Secrets before brokers get a copy. Pure.
+//! Validates the CAs, CRLs and keys in user-provided Secrets before they are copied to brokers.
+//! Pure.
 //!
-//! Each error follows the name of the entry, and says what to do.
+//! Each error message is appended to the entry's name, and includes the remedy.
 
 use broker_certificates::pem::{self, is_whole, without_marks};
 use broker_certificates::{Facts, Purpose};
@@ -13,53 +14,53 @@ use crate::certificate::parse;
 use crate::chain::{check_dates, check_key};
 use crate::ensure::SecretData;
 
-const DAMAGED: &str = "is cut off or damaged: write the whole file again";
+const DAMAGED: &str = "is truncated or damaged: write the whole file again";
 
 fn certificates(content: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
     check_pem(content)?;
     let all = pem::blocks(&without_marks(content)).map_err(|_| DAMAGED)?;
     let all: Vec<_> = all.into_iter().map(|(der, _)| der).collect();
     if all.is_empty() {
-        return Err("holds no certificate in PEM: write one");
+        return Err("contains no PEM certificate: provide one");
     }
     // A large bundle may have an odd certificate that the parser refuses.
     let is_whole = all.iter().all(|der| Any::from_der(der).is_ok());
     if is_whole && all.iter().any(|der| parse(der).is_ok()) { Ok(all) } else { Err(DAMAGED) }
 }
 
-/// Checks that no block of a PEM text is cut off.
+/// Checks that no PEM block is truncated.
 ///
 /// # Errors
-/// Words that follow the name of the entry.
+/// A message to append to the entry's name.
 pub fn check_pem(content: &[u8]) -> Result<(), &'static str> {
     if is_whole(&without_marks(content)) { Ok(()) } else { Err(DAMAGED) }
 }
 
-/// Checks that a PEM text holds whole certificates. If those that it `replaces` have a CA among
-/// them, it must have one too.
+/// Checks that a PEM text contains complete certificates, including a CA if the text that it
+/// `replaces` had one.
 ///
 /// # Errors
-/// Words that follow the name of the entry.
+/// A message to append to the entry's name.
 pub fn check_certificates(content: &[u8], replaces: Option<&[u8]>) -> Result<(), &'static str> {
     let has_ca = |all: &[CertificateDer<'static>]| {
         all.iter().filter_map(Facts::of).any(|ca| ca.is_authority())
     };
     let had_ca = || replaces.is_some_and(|old| certificates(old).is_ok_and(|old| has_ca(&old)));
     if !has_ca(&certificates(content)?) && had_ca() {
-        return Err("holds no CA any more: put a certificate with CA:TRUE and keyCertSign there");
+        return Err("no longer contains a CA: add a certificate with CA:TRUE and keyCertSign");
     }
     Ok(())
 }
 
-/// Checks that PEM or DER holds whole revocation lists.
+/// Checks that PEM or DER contains complete CRLs.
 ///
 /// # Errors
-/// Words that follow the name of the entry.
+/// A message to append to the entry's name.
 pub fn check_revocation_lists(content: &[u8]) -> Result<(), &'static str> {
     check_pem(content)?;
     let lists = pem::lists(&without_marks(content)).ok_or(DAMAGED)?;
     if lists.is_empty() {
-        return Err("holds no CRL in PEM or DER: write one");
+        return Err("contains no CRL in PEM or DER: provide one");
     }
     let is_list = |der: &Vec<u8>| CertificateRevocationList::from_der(der).is_ok();
     if lists.iter().all(is_list) { Ok(()) } else { Err(DAMAGED) }
@@ -68,7 +69,7 @@ pub fn check_revocation_lists(content: &[u8]) -> Result<(), &'static str> {
 /// Checks that brokers can enrol devices with `tls.crt` and `tls.key` at `now`.
 ///
 /// # Errors
-/// Which entry is wrong and what to do, in words.
+/// A message with the invalid entry and the remedy.
 pub fn check_enrolment_ca(data: &SecretData, now: Timestamp) -> Result<(), String> {
     let entry = |name: &str| data.get(name).map_or(&[][..], Vec::as_slice);
     let chain = certificates(entry("tls.crt")).map_err(|problem| format!("tls.crt {problem}"))?;

@@ -1,4 +1,4 @@
-//! Signing requests and certificate chains as others make them. The requests come from the `openssl` program.
+//! Tests externally created CSRs and certificate chains. The CSRs come from `openssl`.
 
 use std::process::Command;
 use std::time::Duration;
@@ -121,15 +121,15 @@ fn a_bad_request_is_refused_with_what_to_do() {
     forged[name] = b'j';
     let key = DeviceRequest::new_key(operator_pki::Curve::P256).unwrap();
     for (content, says) in [
-        (forged.clone(), "its signature is not that of its key"),
+        (forged.clone(), "its signature does not match its key"),
         (forged[..150].to_vec(), "damaged"),
-        (pem[..200].to_vec(), "cut off"),
+        (pem[..200].to_vec(), "truncated"),
         (Vec::new(), "no CERTIFICATE REQUEST"),
         (authority().root_pem().into(), "no CERTIFICATE REQUEST"),
         ([key.as_bytes(), &pem].concat(), "must stay on the device"),
         (request("rsa:1024", ""), "RSA with 2048"),
         (request("ec -pkeyopt ec_paramgen_curve:secp256k1", ""), "use ECDSA P-256"),
-        (vec![b'a'; 1 << 20], "store the signing request alone"),
+        (vec![b'a'; 1 << 20], "store only the signing request"),
     ] {
         let message = DeviceRequest::read(&content).unwrap_err();
         assert!(message.contains(says), "{says}: {message}");
@@ -184,10 +184,10 @@ fn a_bad_server_chain_is_refused_with_the_entry_and_what_to_do() {
     for (data, now, says) in [
         (with("tls.key", &other["tls.key"]), day(2), "tls.key does not belong to tls.crt"),
         (with("tls.key", b"\n"), day(2), "tls.key is missing or empty"),
-        (with("tls.key", &good["tls.key"][..90]), day(2), "tls.key is cut off"),
-        (with("tls.key", chain), day(2), "tls.key holds no unencrypted private key"),
-        (with("tls.crt", &chain[..second + 100]), day(2), "tls.crt is cut off"),
-        (with("tls.crt", &chain[..second + 7]), day(2), "tls.crt is cut off"),
+        (with("tls.key", &good["tls.key"][..90]), day(2), "tls.key is truncated"),
+        (with("tls.key", chain), day(2), "tls.key contains no unencrypted PEM private key"),
+        (with("tls.crt", &chain[..second + 100]), day(2), "tls.crt is truncated"),
+        (with("tls.crt", &chain[..second + 7]), day(2), "tls.crt is truncated"),
         (
             with("tls.crt", &[&chain[second..], &chain[..second]].concat()),
             day(2),
@@ -212,7 +212,7 @@ fn an_issuers_answer_is_refused_where_brokers_would_refuse_it() {
     let root = company.root_pem().as_bytes();
     for (outcome, says) in [
         (as_client(&good, "valve", &company, 2), "its common name is \"pump\""),
-        (as_client(&good, "pump", &authority(), 2), "does not lead to a CA in caSecretRef"),
+        (as_client(&good, "pump", &authority(), 2), "does not chain to a CA in caSecretRef"),
         (as_client(&good, "pump", &company, 0), "check the clocks"),
         (as_client(&good, "pump", &company, 92), "expired"),
         (as_client(&for_servers, "pump", &company, 2), "not for clients"),

@@ -1,4 +1,4 @@
-//! When a revocation list is signed again, and what it then says.
+//! Tests when a CRL is re-signed, and its contents.
 
 use std::time::Duration;
 

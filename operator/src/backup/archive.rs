@@ -1,8 +1,8 @@
-//! The format of an archive.
+//! The backup archive format.
 //!
 //! Layout, little endian: `DUNLIN-ARCHIVE`, `[u16 format]`, `[u32 length]`, the identities as
-//! gzipped JSON, SHA-256 of all that. A broker's backup follows unchanged, with its own checksum.
-//! An encrypted archive is an `age` file of all this.
+//! gzipped JSON, SHA-256 of the preceding bytes. The broker backup follows unchanged, with its own
+//! checksum. An encrypted archive wraps the whole in an `age` file.
 
 use std::io::{BufReader, BufWriter, Read as _};
 
@@ -23,7 +23,7 @@ use super::{Pieces, encryption};
 
 const MAGIC: &[u8] = b"DUNLIN-ARCHIVE";
 const FORMAT: u16 = 1;
-/// The bytes before the identities.
+/// Length of the fixed header.
 const FRONT_BYTES: usize = MAGIC.len() + 6;
 const PACKED_BYTES_MAX: usize = 128 << 20;
 const UNPACKED_BYTES_MAX: u64 = 512 << 20;
@@ -41,7 +41,7 @@ pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
     serde_json::from_reader(BufReader::new(GzDecoder::new(packed).take(UNPACKED_BYTES_MAX))).ok()
 }
 
-/// The archive of these identities and of a broker's backup.
+/// Builds an archive from identities and a broker backup.
 pub(super) fn join(identities: &Identities, state: Pieces) -> Pieces {
     let packed = pack(identities);
     let length = u32::try_from(packed.len()).unwrap_or(u32::MAX);
@@ -55,7 +55,7 @@ pub(super) fn prepend(first: Bytes, rest: Pieces) -> Pieces {
 }
 
 pub(super) fn damaged(how: &str) -> Failure {
-    let message = format!("the archive is damaged: {how}; take another copy, or an older one");
+    let message = format!("the archive is damaged: {how}; use another copy or an older archive");
     Reason::ArchiveDamaged.because(message)
 }
 
@@ -72,11 +72,11 @@ pub(crate) async fn split(
     let (format, length) = (numbers.get_u16_le(), numbers.get_u32_le() as usize);
     if format > FORMAT {
         return Err(Reason::ArchiveDamaged.because(format!(
-            "the archive has format {format}, and this operator reads up to {FORMAT}: upgrade it"
+            "the archive has format {format}, but this operator supports up to {FORMAT}: upgrade it"
         )));
     }
     if length > PACKED_BYTES_MAX {
-        return Err(damaged("its identities are too long"));
+        return Err(damaged("the identities section is too large"));
     }
     fill(&mut read, &mut pieces, FRONT_BYTES + length + SHA256_OUTPUT_LEN).await?;
     let front = read.split_to(FRONT_BYTES + length);
@@ -84,7 +84,7 @@ pub(crate) async fn split(
         return Err(damaged("its checksum is wrong"));
     }
     let identities = unpack(&front[FRONT_BYTES..]);
-    let identities = identities.ok_or_else(|| damaged("its identities can't be read"))?;
+    let identities = identities.ok_or_else(|| damaged("cannot parse the identities section"))?;
     Ok((Some(identities), prepend(read.freeze(), pieces)))
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn check(
     }
     let (header, _) = reader.finish().map_err(refused)?;
     if identities.as_ref().is_some_and(|identities| identities.cluster_id != header.cluster_id) {
-        return Err(damaged("its identities and its state are of different clusters"));
+        return Err(damaged("the identities and the state belong to different clusters"));
     }
     Ok((identities, header))
 }

@@ -1,4 +1,4 @@
-//! Archives in the `age` format. Both directions hold one piece at a time.
+//! Streaming encryption and decryption of archives in the `age` format.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use super::keys::{PrivateKeys, Seal};
 const MAGIC: &[u8] = b"age-encryption.org/";
 const ARMOR: &[u8] = b"-----BEGIN AGE";
 const HEADER_END: &[u8] = b"\n--- ";
-/// The library reads a header of any length.
+/// The `age` crate does not limit the header size itself.
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// The size of the format's chunks.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// What the library has written and the stream has not yet passed on.
+/// Buffered ciphertext that the stream has not yielded yet.
 #[derive(Clone, Default)]
 struct Written(Arc<Mutex<Vec<u8>>>);
 
@@ -35,9 +35,9 @@ impl Write for Written {
     }
 }
 
-/// Encrypts `plain`. If that ends with an error, the last chunk is never written.
+/// Encrypts `plain`. If that stream fails, the final chunk is never written.
 pub(super) fn encrypt(plain: Pieces, seal: &Seal) -> Result<Pieces, Failure> {
-    let failed = |error| Reason::JobFailed.because(format!("could not encrypt: {error}"));
+    let failed = |error| Reason::JobFailed.because(format!("cannot encrypt: {error}"));
     let written = Written::default();
     let writer = seal.encryptor()?.wrap_output(written.clone()).map_err(failed)?;
     let pieces = futures::stream::try_unfold(Some((plain, writer)), move |open| {
@@ -55,12 +55,12 @@ pub(super) fn encrypt(plain: Pieces, seal: &Seal) -> Result<Pieces, Failure> {
     Ok(pieces.boxed())
 }
 
-/// The plain bytes of an archive, whether it is encrypted or not.
+/// Returns the plaintext of an archive, decrypting it if necessary.
 pub(super) async fn open(pieces: Pieces, keys: &PrivateKeys) -> Result<Pieces, Failure> {
     let (mut read, mut pieces) = (BytesMut::new(), pieces.fuse().boxed());
     fill(&mut read, &mut pieces, MAGIC.len()).await?;
     if read.starts_with(ARMOR) {
-        let message = "the archive is encrypted as text: encrypt it without --armor";
+        let message = "ASCII-armoured archives are not supported: encrypt it without --armor";
         return Err(Reason::ArchiveDamaged.because(message));
     }
     if !read.starts_with(MAGIC) {
@@ -73,13 +73,13 @@ pub(super) async fn open(pieces: Pieces, keys: &PrivateKeys) -> Result<Pieces, F
     }
     let mut header = read.windows(HEADER_END.len()).take(HEADER_BYTES_MAX);
     if !header.any(|bytes| bytes == HEADER_END) {
-        return Err(damaged("its header has no end"));
+        return Err(damaged("its header is unterminated"));
     }
     let input = prepend(read.freeze(), pieces).map_err(io::Error::other).into_async_read();
     let refused = |error| match error {
         DecryptError::NoMatchingKeys => keys.none_fits(),
         DecryptError::Io(error) => unread(error),
-        _ => damaged("its header can't be read"),
+        _ => damaged("its header is invalid"),
     };
     let file = Decryptor::new_async_buffered(input).await.map_err(refused)?;
     let reader = file.decrypt_async(keys.all()?).map_err(refused)?;
@@ -92,7 +92,7 @@ pub(super) async fn open(pieces: Pieces, keys: &PrivateKeys) -> Result<Pieces, F
     Ok(plain.boxed())
 }
 
-/// The destination's own failure, or else damage.
+/// Extracts the destination's error. Any other error means that the archive is damaged.
 fn unread(error: io::Error) -> Failure {
-    error.downcast().unwrap_or_else(|_| damaged("its encrypted data is changed or cut short"))
+    error.downcast().unwrap_or_else(|_| damaged("its encrypted data is modified or truncated"))
 }

@@ -78,7 +78,7 @@ async fn each_recipient_and_the_seal_itself_open_an_archive_and_no_other_key_doe
         (PrivateKeys::of(None, |_| None), "encryption.privateKeysSecretRef"),
         (PrivateKeys::in_files(&[]), "--key-file"),
         (PrivateKeys::in_files(&["no/such/file".into()]), "no/such/file"),
-        (PrivateKeys::in_files(&[first.1.clone().into()]), "in place of a file's name"),
+        (PrivateKeys::in_files(&[first.1.clone().into()]), "but got a private key"),
     ] {
         let failure = opened(&file, &keys).await.unwrap_err();
         assert!(!failure.message.contains(&first.1[20..40]));
@@ -135,13 +135,13 @@ fn a_key_that_is_malformed_or_does_not_fit_gives_no_seal_and_is_not_repeated() {
     assert!(named(&private).unwrap().is_some());
     assert!(in_file(&format!("# ours\r\n{public}\r\n")).unwrap().is_some());
     for (outcome, words) in [
-        (named(&pair().1), "no private key fits"),
+        (named(&pair().1), "no private key matches"),
         (named(&format!("#\r\n{}", &private[..70])), "line 2 of 0.txt in Secret keys"),
-        (seal(&[&public, &public[..60]]).map(Some), "recipients[1] is no public key"),
-        (seal(&[]).map(Some), "name 1 to 16"),
-        (given(&private), "--encrypt-to is no public key"),
-        (given(""), "could not read"),
-        (in_file("# nothing\n"), "holds no public key"),
+        (seal(&[&public, &public[..60]]).map(Some), "recipients[1] is not a public key"),
+        (seal(&[]).map(Some), "specify 1 to 16"),
+        (given(&private), "--encrypt-to is not a public key"),
+        (given(""), "cannot read"),
+        (in_file("# nothing\n"), "contains no public key"),
         (in_file(&private), "line 1 of"),
     ] {
         let message = outcome.err().expect(words).message;

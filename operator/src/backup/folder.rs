@@ -1,4 +1,4 @@
-//! Archives as files. IO.
+//! Archive storage in a directory. IO.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::Pieces;
 
-/// The end of a file's name while it is written.
+/// Suffix of a file that is still being written.
 pub(super) const PARTIAL: &str = ".partial";
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -19,14 +19,14 @@ fn failure(act: &str, path: &Path, error: &io::Error) -> Failure {
     let (reason, advice) = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => (
             Reason::DestinationFull,
-            "enlarge the volume or remove files; it needs room for one archive more than are kept",
+            "enlarge the volume or remove files; it needs space for the retained archives plus one",
         ),
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             (Reason::AccessDenied, "check its owner and mode; a Job runs as user 10001")
         }
         _ => (Reason::DestinationFailed, "check the path and its volume"),
     };
-    reason.because(format!("could not {act} {}: {error}: {advice}", path.display()))
+    reason.because(format!("cannot {act} {}: {error}: {advice}", path.display()))
 }
 
 pub(super) async fn list(folder: &Path) -> Result<Vec<String>, Failure> {
@@ -49,12 +49,12 @@ pub(super) async fn read(path: &Path) -> Result<Pieces, Failure> {
     Ok(pieces.map_err(move |error: io::Error| failure("read", &path, &error)).boxed())
 }
 
-/// Writes a file of mode 0600, whole or not at all.
+/// Atomically writes a file with mode 0600.
 pub(super) async fn write(path: &Path, pieces: Pieces) -> Result<(), Failure> {
     let failed = |error| failure("write", path, &error);
     let mut partial = path.as_os_str().to_owned();
     partial.push(PARTIAL);
-    // A leftover may have another mode.
+    // A leftover file may have different permissions.
     let _ = fs::remove_file(&partial).await;
     let written = async {
         let file = File::options().write(true).create_new(true).mode(0o600).open(&partial).await;
@@ -65,7 +65,7 @@ pub(super) async fn write(path: &Path, pieces: Pieces) -> Result<(), Failure> {
         let _ = fs::remove_file(&partial).await;
         return Err(failure);
     }
-    // Some network file systems can't sync a folder.
+    // Some network file systems cannot sync a directory.
     if let Ok(folder) = File::open(path.with_file_name(".")).await {
         let _ = folder.sync_all().await;
     }

@@ -13,7 +13,7 @@ use crate::http_client::HttpClient;
 
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(120);
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-/// The pauses before a request is repeated after a broken connection or a server error.
+/// Retry delays after a connection error or a server error.
 pub(super) const RETRIES: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 
 /// Sends a request, and retries after a connection error or a server error.
@@ -31,7 +31,7 @@ pub(super) async fn send(
     }
 }
 
-/// The body of an answer.
+/// Reads a response body.
 pub(super) async fn text(response: Response<Incoming>) -> Result<String, String> {
     let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
     let body = timeout(ANSWER_WITHIN, body).await.map_err(|error| error.to_string())?;
@@ -43,7 +43,7 @@ pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
 }
 
-/// The code in a refusal of AWS. The rest of the answer may repeat a credential.
+/// Extracts only the AWS error code, because the rest of the response may echo a credential.
 pub(super) fn error_code(answer: &str) -> String {
     let code = element(answer, "Code").unwrap_or_default();
     code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()

@@ -1,6 +1,6 @@
-//! The keys of encrypted archives, as people give them. No message repeats a key's text.
+//! Parsing of archive encryption keys. Error messages never contain key material.
 
-// The library deprecates X25519, the only kind of key that most versions of the `age` program have.
+// The crate deprecates X25519, the only key type that most versions of the `age` tool support.
 #![allow(deprecated)]
 
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ type Public = Box<dyn Recipient + Send + Sync>;
 
 const PUBLIC_START: &str = "age1";
 const PRIVATE_START: &str = "AGE-SECRET-KEY-";
-/// As many as an MqttBackup can name. They fit into the longest header that is read.
+/// The MqttBackup limit. This many recipients fit within the maximum header size.
 const RECIPIENTS_MAX: usize = 16;
 
-/// The lines of a key file with their numbers, without comments and empty ones.
+/// Returns the numbered lines of a key file, skipping comments and blank lines.
 fn lines(file: &[u8]) -> Vec<(usize, String)> {
     let text = match file {
-        // Windows PowerShell writes a program's output in UTF-16.
+        // Windows PowerShell redirects output as UTF-16.
         [0xff, 0xfe, rest @ ..] => {
             let units = rest.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
             String::from_utf16_lossy(&units.collect::<Vec<_>>())
@@ -37,16 +37,16 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     std::fs::read(path).map_err(|error| {
         let path = path.display().to_string();
         Reason::KeyMissing.because(match path.to_uppercase().contains(PRIVATE_START) {
-            true => "a private key stands in place of a file's name: name the key file".to_owned(),
-            false => format!("could not read the key file {path}: {error}"),
+            true => "expected the path of a key file, but got a private key".to_owned(),
+            false => format!("cannot read the key file {path}: {error}"),
         })
     })
 }
 
-/// The keys that may open an archive. A fault of theirs counts only if the archive is encrypted.
+/// Decryption keys. An invalid key is an error only if the archive is encrypted.
 pub struct PrivateKeys {
     keys: Result<Vec<Private>, Failure>,
-    /// How the user gives a further key.
+    /// A hint on how to supply another key.
     advice: String,
 }
 
@@ -57,8 +57,8 @@ impl PrivateKeys {
         secret: impl FnOnce(&str) -> Option<SecretData>,
     ) -> Self {
         let Some(named) = encryption.and_then(|keys| keys.private_keys_secret_ref.as_ref()) else {
-            let advice = "put its key file into a Secret, and name that in the MqttBackup's \
-                          encryption.privateKeysSecretRef";
+            let advice = "store its key file in a Secret, and reference it in the MqttBackup's \
+                encryption.privateKeysSecretRef";
             return Self { keys: Ok(Vec::new()), advice: advice.into() };
         };
         let (name, entries) = (&named.name, secret(&named.name).unwrap_or_default());
@@ -75,7 +75,7 @@ impl PrivateKeys {
     #[must_use]
     pub fn in_files(paths: &[PathBuf]) -> Self {
         let files = paths.iter().map(|path| Ok((path.display().to_string(), read(path)?)));
-        Self { keys: private_keys(files), advice: "give its key file with --key-file".into() }
+        Self { keys: private_keys(files), advice: "specify its key file with --key-file".into() }
     }
 
     pub(super) fn all(&self) -> Result<impl Iterator<Item = &dyn Identity>, Failure> {
@@ -85,7 +85,7 @@ impl PrivateKeys {
     pub(super) fn none_fits(&self) -> Failure {
         let advice = &self.advice;
         Reason::KeyMissing
-            .because(format!("the archive is encrypted, and no private key fits: {advice}"))
+            .because(format!("the archive is encrypted, and no private key matches: {advice}"))
     }
 }
 
@@ -95,15 +95,16 @@ fn private_keys(
     let mut keys = Vec::new();
     for file in files {
         let (place, file) = file?;
-        // People keep the public key beside the private one.
+        // Key files often contain the public key too.
         for (number, line) in lines(&file).iter().filter(|(_, l)| !l.starts_with(PUBLIC_START)) {
             let classic = line.parse::<x25519::Identity>().map(|key| Box::new(key) as Private);
             let key =
                 classic.or_else(|_| line.parse::<pq::Identity>().map(|key| Box::new(key) as _));
             keys.push(key.map_err(|_| {
                 Reason::InvalidKey.because(format!(
-                    "line {number} of {place} is no private key: use a file of age-keygen, whose \
-                     key starts with AGE-SECRET-KEY-. Passphrases, plugins and SSH keys don't work"
+                    "line {number} of {place} is not a private key: use an age-keygen file, whose \
+                     key starts with AGE-SECRET-KEY-. Passphrases, plugins and SSH keys are not \
+                     supported"
                 ))
             })?);
         }
@@ -111,14 +112,14 @@ fn private_keys(
     Ok(keys)
 }
 
-/// The keys that a new archive is encrypted for, and those that read it back.
+/// The recipients of a new archive, and the private keys used to verify it.
 pub struct Seal {
     recipients: Vec<Public>,
     pub(super) reader: PrivateKeys,
 }
 
 impl Seal {
-    /// The seal of an MqttBackup; `None` only if it asks for no encryption.
+    /// Loads the keys of an MqttBackup; `None` only if encryption is disabled.
     pub(crate) fn of(
         encryption: Option<&Encryption>,
         secret: impl FnOnce(&str) -> Option<SecretData>,
@@ -133,7 +134,7 @@ impl Seal {
             .map(Some)
     }
 
-    /// The seal for the values of `--encrypt-to`: public keys, or files of them. `None`: no value.
+    /// Parses `--encrypt-to` values: public keys or key files. Returns `None` if there are none.
     ///
     /// # Errors
     /// A file can't be read or holds no key, or a key is malformed.
@@ -147,7 +148,7 @@ impl Seal {
             }
             let found = lines(&read(value.as_ref())?);
             if found.is_empty() {
-                let message = format!("{value} holds no public key: write one on each line");
+                let message = format!("{value} contains no public key: list one per line");
                 return Err(Reason::InvalidKey.because(message));
             }
             keys.extend(found.into_iter().map(|(n, key)| (format!("line {n} of {value}"), key)));
@@ -155,12 +156,12 @@ impl Seal {
         (!values.is_empty()).then(|| Self::new(&keys, None)).transpose()
     }
 
-    /// `keys` are public keys, each after its place. Without a `reader`, the archive is also
-    /// encrypted for a new key, which lives only as long as the seal.
+    /// `keys` are (location, public key) pairs. Without a `reader`, an ephemeral recipient is added
+    /// so that the archive can be verified.
     fn new(keys: &[(String, String)], reader: Option<PrivateKeys>) -> Result<Self, Failure> {
         if !(1..=RECIPIENTS_MAX).contains(&keys.len()) {
             return Err(
-                Reason::InvalidKey.because(format!("name 1 to {RECIPIENTS_MAX} public keys"))
+                Reason::InvalidKey.because(format!("specify 1 to {RECIPIENTS_MAX} public keys"))
             );
         }
         let recipients = keys.iter().map(|(place, key)| public_key(place, key));
@@ -181,22 +182,22 @@ impl Seal {
         seal.try_out().map(|()| seal)
     }
 
-    /// Encrypts and opens an empty file, so that a wrong key shows before anything is written.
+    /// Encrypts and decrypts an empty file, to detect a wrong key before anything is written.
     fn try_out(&self) -> Result<(), Failure> {
         let file = self.encryptor()?.wrap_output(Vec::new()).and_then(|writer| writer.finish());
         let (file, keys) = (file.unwrap_or_default(), self.reader.all()?);
         Decryptor::new(&file[..]).and_then(|file| file.decrypt(keys)).map(drop).map_err(|_| {
             let advice = &self.reader.advice;
             Reason::KeyMissing
-                .because(format!("no private key fits encryption.recipients: {advice}"))
+                .because(format!("no private key matches encryption.recipients: {advice}"))
         })
     }
 
     pub(super) fn encryptor(&self) -> Result<Encryptor, Failure> {
         let recipients = self.recipients.iter().map(|key| &**key as &dyn Recipient);
         Encryptor::with_recipients(recipients).map_err(|_| {
-            let message = "the public keys can't be used together: name only post-quantum keys \
-                           (age1pq1…), or none of them";
+            let message = "incompatible public keys: post-quantum keys (age1pq1…) cannot be mixed \
+                with other keys";
             Reason::InvalidKey.because(message)
         })
     }
@@ -206,7 +207,7 @@ fn public_key(place: &str, key: &str) -> Result<Public, Failure> {
     let classic = key.parse::<x25519::Recipient>().map(|key| Box::new(key) as Public);
     classic.or_else(|_| key.parse::<pq::Recipient>().map(|key| Box::new(key) as _)).map_err(|_| {
         Reason::InvalidKey.because(format!(
-            "{place} is no public key: copy the line that `age-keygen -y KEY-FILE` prints"
+            "{place} is not a public key: use the output of `age-keygen -y KEY-FILE`"
         ))
     })
 }

@@ -1,4 +1,4 @@
-//! Backups and restores on a person's command, on both platforms. IO.
+//! On-demand backup and restore, on Kubernetes and in local mode. IO.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,19 +24,19 @@ use crate::kubernetes::backup::remote;
 use crate::local::backup as local;
 
 const LOOK: Duration = Duration::from_millis(250);
-/// The time that the operator gets to react.
+/// How long to wait for the operator to react.
 const REACTS_WITHIN: Duration = Duration::from_secs(60);
 
-/// The place of a cluster's objects and Secrets.
+/// Where a cluster's objects and Secrets are stored.
 #[derive(Clone)]
 pub enum Platform {
     /// An API server.
     Kubernetes(kube::Client),
-    /// The state folder of laptop mode.
+    /// The state directory in local mode.
     Local(PathBuf),
 }
 
-/// Hears the number of bytes so far.
+/// A callback that receives the number of bytes transferred so far.
 pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 
 impl Platform {
@@ -67,7 +67,7 @@ fn files() -> ArchiveStore {
     ArchiveStore::Folder(PathBuf::new())
 }
 
-/// What the operator keeps of an authority from outside; empty if there is none.
+/// The operator's active copy of an external CA; empty if there is none.
 async fn in_force(platform: &Platform, cluster: &MqttCluster) -> Result<SecretData, Failure> {
     let authority = &cluster.spec.tls.authority;
     if authority.secret_name.is_none() && authority.issuer_ref.is_none() {
@@ -86,7 +86,7 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
         authority = platform.secret(&namespace, &secret).await?;
     }
     if authority.is_empty() {
-        let message = format!("the CA in Secret {secret} can't be read: see the cluster's status");
+        let message = format!("cannot read the CA in Secret {secret}: see the cluster's status");
         return Err(Reason::ClusterNotReady.because(message));
     }
     let users = match platform {
@@ -103,15 +103,15 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
     Ok(all.with_enrolment_ca(Some(platform.secret(&namespace, &secret).await?)))
 }
 
-/// A file that is to become an archive.
+/// The destination file of a new archive.
 pub struct NewFile<'a> {
-    /// Its place.
+    /// The file path.
     pub path: &'a Path,
     /// Its keys; `None` leaves it unencrypted.
     pub seal: Option<&'a Seal>,
 }
 
-/// Writes an archive of `cluster` to a new file of mode 0600, and reads it back. It holds keys.
+/// Archives `cluster`, including private keys, to a new file with mode 0600, and verifies it.
 ///
 /// # Errors
 /// The file exists or can't be written, or the Secrets or the state can't be read.
@@ -125,7 +125,7 @@ pub async fn save(
 ) -> Result<ArchiveReport, Failure> {
     let name = file.path.to_string_lossy();
     if file.path.exists() {
-        let message = format!("{name} exists already: remove it, or choose another name");
+        let message = format!("{name} already exists: remove it, or choose another name");
         return Err(Reason::DestinationFailed.because(message));
     }
     let identities = identities(platform, cluster).await?;
@@ -134,7 +134,7 @@ pub async fn save(
     tasks::write(&files(), file.seal, &name, pieces, revision, Timestamp::now()).await
 }
 
-/// Fails if the operator has found a mistake that no waiting mends.
+/// Fails if the operator has reported a permanent error in the spec.
 fn check_spec(backup: &MqttBackup) -> Result<(), Failure> {
     let conditions = backup.status.iter().flat_map(|status| &status.conditions);
     for ready in conditions.filter(|one| one.observed_generation == backup.metadata.generation) {
@@ -144,12 +144,12 @@ fn check_spec(backup: &MqttBackup) -> Result<(), Failure> {
             "UnknownCluster" => Reason::UnknownCluster,
             _ => continue,
         };
-        return Err(reason.because(&ready.message).within("the backup can't start"));
+        return Err(reason.because(&ready.message).within("cannot start the backup"));
     }
     Ok(())
 }
 
-/// Runs an MqttBackup now and waits for its end.
+/// Triggers an MqttBackup and waits for it to finish.
 ///
 /// # Errors
 /// There is no such MqttBackup, or the backup fails or does not start.
@@ -169,7 +169,7 @@ pub async fn run_now(
         sleep(LOOK).await;
         let found = platform.backup(namespace, name).await?.status.unwrap_or_default();
         let trouble = found.conditions.iter().find(|ready| ready.status == "False");
-        let cause = trouble.map_or("check that the operator runs", |ready| &ready.message);
+        let cause = trouble.map_or("check that the operator is running", |ready| &ready.message);
         let is_stuck = trouble.is_some_and(|ready| ready.reason == "JobPending");
         let own = found.attempt.as_ref().filter(|attempt| {
             attempt.ended_at.is_some()
@@ -186,12 +186,12 @@ pub async fn run_now(
     }
 }
 
-/// Checks all of `file`, hands its identities to the operator, and waits until the operator uses
-/// the archive's CA. A broker's bare backup has no identities and names no cluster.
+/// Verifies `file`, passes its identities to the operator, and waits until the archive's CA is
+/// active. A bare broker backup has no identities or cluster name.
 ///
 /// # Errors
-/// The cluster waits for no file, or no key opens it, it is damaged, or it is another cluster's archive and
-/// `allow_foreign` is not set. Nothing has changed then.
+/// The cluster is not awaiting a backup, or the archive cannot be decrypted, is damaged, or belongs
+/// to another cluster and `allow_foreign` is not set. Nothing is changed in these cases.
 pub async fn prepare_restore(
     platform: &Platform,
     cluster: &MqttCluster,
@@ -206,8 +206,8 @@ pub async fn prepare_restore(
         cluster.status.as_ref().is_some_and(operator_core::backup::founding::is_awaited);
     if cluster.spec.founded_from != FoundedFrom::Backup || !is_awaited {
         return Err(Reason::ClusterNotReady.because(format!(
-            "MqttCluster {own} does not wait for a backup, and a restore never replaces data: \
-             create a cluster with foundedFrom: Backup, and wait until it says BackupAwaited"
+            "MqttCluster {own} is not awaiting a backup, and a restore never replaces data: create \
+             a cluster with foundedFrom: Backup, and wait until it reports BackupAwaited"
         )));
     }
     let Some(identities) = identities else { return Ok(()) };
@@ -230,7 +230,7 @@ pub async fn prepare_restore(
     } else if operator_pki::have_one_source(&in_force, &handover.identities.authority()) {
         names.ca_in_force_secret()
     } else {
-        // The cluster keeps the CA that it was given.
+        // The cluster keeps its user-provided CA.
         return Ok(());
     };
     until_authority_is_used(platform, cluster, &secret, &handover.identities).await
@@ -260,15 +260,16 @@ async fn until_authority_is_used(
         }
         sleep(LOOK).await;
     }
-    let message = "the operator has not taken the archive's CA: check that it runs, and try again";
+    let message =
+        "the operator has not loaded the archive's CA: check that it is running, and try again";
     Err(Reason::ClusterNotReady.because(message))
 }
 
-/// Sends the state in `file` to the cluster's first broker. Make `admin` after
+/// Sends the state in `file` to the cluster's first broker. Create `admin` after
 /// [`prepare_restore`], which changes the CA.
 ///
 /// # Errors
-/// The file can't be read, or the broker does not answer or refuses.
+/// The file is unreadable, or the broker is unreachable or rejects the request.
 pub async fn restore(
     admin: &HttpsAdmin,
     broker: &BrokerEndpoint,

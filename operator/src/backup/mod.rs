@@ -1,7 +1,7 @@
-//! Archives on their way between brokers and destinations. IO.
+//! Backup and restore: transfers archives between brokers and storage. IO.
 //!
-//! `tasks` does the work. Kubernetes runs it in a Job ([`job`]), laptop mode in the operator's
-//! process, and [`manual`] for a file. The state is streamed and never held in memory.
+//! `tasks` does the work: in a Job on Kubernetes ([`job`]), in-process in local mode, and through
+//! [`manual`] for a file. The state is streamed and never held in memory.
 
 pub(crate) mod archive;
 mod encryption;
@@ -24,5 +24,5 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use operator_core::backup::Failure;
 
-/// The bytes of an archive. An error ends them.
+/// An archive as a byte stream, which ends at the first error.
 type Pieces = BoxStream<'static, Result<Bytes, Failure>>;

@@ -1,8 +1,8 @@
-//! The credentials of a pod's role, by IRSA or EKS Pod Identity. IO.
+//! IAM role credentials for a pod, through IRSA or EKS Pod Identity. IO.
 //!
-//! Only the variables that the platform sets in a Job's pod say where the token goes, and only the
-//! system's authorities are trusted on the way. No resource has a say, and no instance metadata
-//! service is asked. The operator's own process never makes a [`Role`].
+//! Only the environment that the platform sets in a Job's pod determines where the token is sent,
+//! and only system CAs are trusted. Custom resources cannot affect this, and the instance metadata
+//! service is never used. The operator process itself never creates a [`Role`].
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -19,7 +19,7 @@ use url::{Host, Url, form_urlencoded};
 use super::https;
 use crate::http_client::HttpClient;
 
-/// Credentials are renewed this long before their end. That covers a request with its retries.
+/// Credentials are renewed this long before expiry, which covers a request and its retries.
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_mins(10);
 /// The addresses of the Pod Identity agent on a node.
 const AGENT: [IpAddr; 2] = [
@@ -32,12 +32,12 @@ const AGENT: [IpAddr; 2] = [
 pub(super) struct Issuer {
     pub(super) url: Url,
     token_file: String,
-    /// The role that STS is asked for. The Pod Identity agent knows the role itself.
+    /// The role to request from STS. Not needed for Pod Identity.
     arn: Option<String>,
 }
 
 impl Issuer {
-    /// Reads the platform's variables. The error says what is wrong with them.
+    /// Reads and validates the environment variables set by the platform.
     pub(super) fn of_pod(variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
         let web = variable("AWS_ROLE_ARN").zip(variable("AWS_WEB_IDENTITY_TOKEN_FILE"));
@@ -48,16 +48,15 @@ impl Issuer {
             (None, Some((url, token_file))) => (url, token_file, None),
             (None, None) => {
                 return Err(
-                    "the pod has neither the variables of IRSA nor those of Pod Identity: \
-                            annotate the account with eks.amazonaws.com/role-arn, or associate a \
-                            role with it"
+                    "the pod has no IRSA or Pod Identity environment variables: annotate the \
+                     account with eks.amazonaws.com/role-arn, or associate a role with it"
                         .into(),
                 );
             }
         };
         let url = Url::parse(&url).ok().filter(is_private).ok_or(
-            "the platform names an address that the token can't safely go to: it must have https, \
-             or be that of the Pod Identity agent or of loopback",
+            "the platform's token endpoint is insecure: it must use https, the Pod Identity agent \
+             or loopback",
         )?;
         Ok(Self { url, token_file, arn })
     }
@@ -78,7 +77,7 @@ impl Issuer {
         request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.into())
     }
 
-    /// The credentials in an answer, and their end. STS answers in XML, and the agent in JSON.
+    /// Parses credentials and their expiry from an STS (XML) or agent (JSON) response.
     fn lease(&self, answer: &str) -> Option<(Credentials, Timestamp)> {
         let json: Value = serde_json::from_str(answer).unwrap_or_default();
         let field = |name| https::element(answer, name).or(json[name].as_str());
@@ -103,7 +102,7 @@ fn sts(variable: impl Fn(&str) -> Option<String>) -> String {
     variable("AWS_ENDPOINT_URL_STS").or_else(|| variable("AWS_ENDPOINT_URL")).unwrap_or(usual)
 }
 
-/// Whether nobody on the network can read a request to `url`.
+/// Whether requests to `url` are safe from eavesdropping.
 fn is_private(url: &Url) -> bool {
     let is_on_node = |address: IpAddr| address.is_loopback() || AGENT.contains(&address);
     match (url.scheme(), url.host()) {
@@ -134,7 +133,7 @@ impl Role {
         Ok(Self { account: account.to_owned(), issuer, client, lease: Mutex::default() })
     }
 
-    /// Credentials for the next request. While a renewal fails, the old ones serve until their end.
+    /// Returns current credentials. If renewal fails, the old ones are used until they expire.
     pub(super) async fn credentials(&self) -> Result<Credentials, Failure> {
         let lasting = |margin| {
             let lease = self.lease.lock().clone();
@@ -152,7 +151,7 @@ impl Role {
             if let Some(credentials) = lasting(SignedDuration::ZERO) {
                 return Ok(credentials);
             }
-            // Any refusal may pass: a busy service refuses too. The client has repeated the rest.
+            // A denial may be due to throttling. The client has already retried other errors.
             let pause = pauses.next().filter(|_| failure.reason == Reason::AccessDenied);
             tokio::time::sleep(pause.ok_or(failure)?).await;
         }
@@ -162,28 +161,30 @@ impl Role {
         let Issuer { url, token_file, .. } = &self.issuer;
         let service = url.origin().ascii_serialization();
         let missing = |cause| failure(Reason::CredentialsMissing, &self.account, cause);
-        let broken = |cause| missing(format!("{service}: {cause}: let the Job's pod reach it"));
+        let broken =
+            |cause| missing(format!("{service}: {cause}: allow the Job's pod to reach it"));
         // The kubelet replaces the token before it expires.
         let token = tokio::fs::read_to_string(token_file).await;
-        let token =
-            token.map_err(|error| missing(format!("could not read {token_file}: {error}")))?;
+        let token = token.map_err(|error| missing(format!("cannot read {token_file}: {error}")))?;
         let response =
             https::send(&self.client, self.issuer.request(token.trim())).await.map_err(broken)?;
         let (status, answer) = (response.status(), https::text(response).await.map_err(broken)?);
         if status.is_client_error() {
             let cause = format!(
-                "{service} keeps answering {status} ({}). If that is about rights, let the role's \
-                 trust policy admit the account",
+                "{service} keeps returning {status} ({}). If this is a permission error, allow the \
+                 account in the role's trust policy",
                 own_words(&answer, token.trim())
             );
             return Err(failure(Reason::AccessDenied, &self.account, cause));
         }
         let lease = self.issuer.lease(&answer).filter(|_| status.is_success());
-        lease.ok_or_else(|| missing(format!("the answer of {service} ({status}) holds none")))
+        lease.ok_or_else(|| {
+            missing(format!("the response from {service} ({status}) contains no credentials"))
+        })
     }
 }
 
-/// The start of what a service says in a refusal, on one line and without the token.
+/// Returns the start of a service's error message as one line, with the token redacted.
 fn own_words(answer: &str, token: &str) -> String {
     let parts: Vec<_> =
         ["Code", "Message"].iter().filter_map(|name| https::element(answer, name)).collect();
@@ -199,5 +200,6 @@ fn own_words(answer: &str, token: &str) -> String {
 }
 
 fn failure(reason: Reason, account: &str, cause: String) -> Failure {
-    reason.because(format!("ServiceAccount {account} gets no credentials for the bucket: {cause}"))
+    reason
+        .because(format!("ServiceAccount {account} cannot get credentials for the bucket: {cause}"))
 }

@@ -1,4 +1,4 @@
-//! Tests of a role's credentials. One stand-in on loopback plays STS, the agent and the bucket.
+//! Tests of IAM role credentials. One loopback mock serves as STS, the agent and the bucket.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -156,7 +156,7 @@ async fn a_refused_or_missing_token_says_what_to_change_and_is_not_repeated() {
         assert_eq!(reason, Reason::AccessDenied);
         assert!(message.contains("trust policy") && !message.contains("pod.token"), "{message}");
         std::fs::remove_file(&pod.token).unwrap();
-        assert!(pod.upload().await.unwrap_err().message.contains("could not read"));
+        assert!(pod.upload().await.unwrap_err().message.contains("cannot read"));
         assert!(pod.aws.lock().signed.is_empty());
     }
 }
@@ -196,7 +196,7 @@ async fn a_job_signs_with_the_role_of_its_pod_and_refuses_an_order_that_it_canno
     });
     // The stand-in has no archive, so the Job ends after it has asked for the list.
     let message = run(&order, &[]).await;
-    assert!(run(&order, &["--encrypted"]).await.contains("needs an order with encryption"));
+    assert!(run(&order, &["--encrypted"]).await.contains("requires a task with encryption"));
     order["newer"] = json!(true);
     assert!(run(&order, &[]).await.contains("unknown field `newer`"));
     assert_eq!(pod.aws.lock().presented, ["pod.token+1"], "{message}");
@@ -227,6 +227,6 @@ fn the_platforms_variables_alone_choose_where_the_token_goes() {
         assert!(address(&[AGENT_TOKEN, (AGENT_URL, url)]).unwrap_err().contains("https"), "{url}");
     }
     for incomplete in [&[][..], &WEB[..1], &[AGENT_TOKEN], &[WEB[1], (WEB[0].0, "")]] {
-        assert!(address(incomplete).unwrap_err().contains("neither"));
+        assert!(address(incomplete).unwrap_err().contains("no IRSA"));
     }
 }

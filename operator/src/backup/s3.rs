@@ -1,7 +1,7 @@
-//! Archives in an S3 bucket. IO.
+//! Archive storage in an S3 bucket. IO.
 //!
-//! Credentials come from the named Secret, or from a Job's [`Role`]. A signed URL is a credential,
-//! so no message holds one.
+//! Credentials come from the referenced Secret or from a Job's [`Role`]. Signed URLs are
+//! credentials, so they never appear in messages.
 
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ use super::role::Role;
 use crate::error_chain::chain;
 use crate::http_client::HttpClient;
 
-/// The most pages of a listing, each of up to 1,000 names.
+/// Maximum pages per listing, each with up to 1,000 names.
 const PAGES_MAX: usize = 1000;
 const SIGNED_FOR: Duration = Duration::from_mins(15);
 
-/// A folder in a bucket.
+/// A key prefix in a bucket.
 pub(crate) struct Bucket {
     spec: S3,
     signer: rusty_s3::Bucket,
@@ -54,7 +54,7 @@ struct Call {
 impl Call {
     fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::builder().method(self.method).uri(&self.url);
-        // A bucket with Object Lock takes no data without a checksum.
+        // A bucket with Object Lock requires a checksum on uploads.
         if !body.is_empty() {
             request = request.header("content-md5", BASE64_STANDARD.encode(Md5::digest(&body)));
         }
@@ -62,7 +62,7 @@ impl Call {
     }
 }
 
-/// An answer in the XML namespace of AWS, which the parser insists on. Google has its own.
+/// Rewrites a response to the AWS XML namespace, which the parser requires. Google's differs.
 fn as_aws(xml: &str) -> String {
     let Some((before, rest)) = xml.split_once(" xmlns=") else { return xml.to_owned() };
     let after = rest.splitn(3, ['"', '\'']).nth(2).unwrap_or_default();
@@ -94,7 +94,7 @@ impl Bucket {
         Ok(Self { spec: spec.clone(), signer, access, client })
     }
 
-    /// Each request asks anew, because a role's credentials end.
+    /// Called for each request, because role credentials expire.
     async fn credentials(&self) -> Result<Credentials, Failure> {
         match &self.access {
             Access::Keys(keys) => Ok(keys.clone()),
@@ -214,7 +214,7 @@ impl Bucket {
     }
 
     fn no_s3(&self) -> Failure {
-        broken(&self.spec, "the answer is not that of an S3 store")
+        broken(&self.spec, "the response is not a valid S3 response")
     }
 
     fn refusal(&self, right: &str, status: StatusCode, answer: &str) -> Failure {
@@ -228,12 +228,13 @@ impl Bucket {
         };
         let (reason, advice) = match status.as_u16() {
             number if number == 507 || code.contains("Quota") => {
-                (Reason::DestinationFull, "make room in the bucket, or raise its quota".into())
+                (Reason::DestinationFull, "free up space in the bucket, or raise its quota".into())
             }
-            _ if code == "RequestTimeTooSkewed" => {
-                (Reason::DestinationFailed, "set the clock of this machine, or of the store".into())
-            }
-            200 | 500.. => (Reason::DestinationFailed, "the store has failed: try again".into()),
+            _ if code == "RequestTimeTooSkewed" => (
+                Reason::DestinationFailed,
+                "synchronise the clocks of this machine and the object store".into(),
+            ),
+            200 | 500.. => (Reason::DestinationFailed, "the object store failed: try again".into()),
             401 | 403 => (Reason::AccessDenied, format!("{grant} {right} on the bucket")),
             _ if code == "NoSuchBucket" => {
                 (Reason::DestinationFailed, "create the bucket, or correct its name".into())
@@ -246,7 +247,7 @@ impl Bucket {
 
 fn broken(spec: &S3, cause: impl std::fmt::Display) -> Failure {
     Reason::DestinationFailed.because(format!(
-        "could not use {spec}: {cause}: check the endpoint; a private CA goes into {} as ca.crt",
+        "cannot access {spec}: {cause}: check the endpoint; add a private CA to {} as ca.crt",
         spec.secret().map_or("a credentialsSecretRef".into(), |name| format!("Secret {name}"))
     ))
 }
@@ -258,7 +259,7 @@ fn credentials(spec: &S3, secret: &SecretData) -> Result<Credentials, Failure> {
         (Some((id, key)), Some(token)) => Ok(Credentials::new_with_token(id, key, token)),
         (Some((id, key)), None) => Ok(Credentials::new(id, key)),
         (None, _) if spec.secret().is_none() => Err(Reason::CredentialsMissing.because(
-            "laptop mode has no ServiceAccounts: name a Secret with keys in credentialsSecretRef",
+            "local mode has no ServiceAccounts: specify a Secret with keys in credentialsSecretRef",
         )),
         (None, _) => Err(Reason::CredentialsMissing.because(format!(
             "Secret {} is missing or incomplete: create it with AWS_ACCESS_KEY_ID and \
@@ -274,8 +275,8 @@ fn aws_region(endpoint: &str) -> Option<&str> {
     region.contains('-').then_some(region)
 }
 
-/// The size of an upload's part. S3 demands at least 5 MiB, and takes 10,000 parts. Some stores
-/// demand equal sizes, so they grow only after 20 GiB.
+/// The size of a multipart upload's part. S3 requires at least 5 MiB and allows 10,000 parts. Some
+/// stores require equal sizes, so parts grow only after 20 GiB.
 const fn part_bytes(number: u16) -> usize {
     if number <= 4_096 { 5 << 20 } else { 42 << 20 }
 }

@@ -1,4 +1,4 @@
-//! A destination of archives. IO.
+//! A common interface to directory and S3 archive storage. IO.
 
 use std::path::PathBuf;
 
@@ -17,8 +17,8 @@ pub(crate) enum ArchiveStore {
 }
 
 impl ArchiveStore {
-    /// Opens a destination. A volume is at `folder`. `secret` reads a bucket's Secret by its name.
-    /// A `role` takes the place of that Secret's keys.
+    /// Opens a destination. `folder` is the volume's mount path, and `secret` looks up a bucket's
+    /// Secret. A `role` overrides that Secret's keys.
     pub(crate) fn open(
         destination: &Destination,
         folder: PathBuf,
@@ -44,7 +44,7 @@ impl ArchiveStore {
         }
     }
 
-    /// Writes an archive, whole or not at all.
+    /// Writes an archive atomically.
     pub(super) async fn write(&self, name: &str, pieces: Pieces) -> Result<(), Failure> {
         match self {
             Self::Folder(path) => folder::write(&path.join(name), pieces).await,

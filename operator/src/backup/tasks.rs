@@ -23,9 +23,9 @@ use super::store::ArchiveStore;
 use super::{Pieces, archive, encryption};
 use crate::broker_admin::{AdminError, BrokerAdmin as _, BrokerEndpoint, HttpsAdmin};
 
-/// A new pod passes a NetworkPolicy only after a moment, and a broker writes one backup at a time.
+/// NetworkPolicies admit a new pod with a delay, and a broker writes one backup at a time.
 const BACKUP_STARTS_WITHIN: Duration = Duration::from_secs(60);
-/// The kubelet needs up to two minutes to bring a restored CA to a running broker.
+/// The kubelet takes up to two minutes to propagate a restored CA to a running broker.
 const RESTORE_STARTS_WITHIN: Duration = Duration::from_secs(180);
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -40,7 +40,7 @@ pub(crate) struct BackUp {
 }
 
 impl BackUp {
-    /// Writes an archive and reads it back. Only then are old ones removed.
+    /// Writes and verifies an archive, and only then removes old ones.
     pub(crate) async fn run(
         &self,
         store: &ArchiveStore,
@@ -63,7 +63,8 @@ impl BackUp {
             write(store, seal, &name, archive::join(identities, state), revision, at).await?;
         listing.push(name);
         for expired in self.series.expired(&listing, self.keep) {
-            let context = format!("{} is safe, but an old archive remains", report.name);
+            let context =
+                format!("{} was saved, but an old archive could not be removed", report.name);
             store.remove(expired).await.map_err(|failure| failure.within(context))?;
         }
         Ok(report)
@@ -90,7 +91,7 @@ pub(super) async fn write(
         .await?;
     if let Err(failure) = async { archive::check(store.read(name).await?, keys).await }.await {
         let _ = store.remove(name).await;
-        return Err(failure.within("the new archive could not be read back"));
+        return Err(failure.within("cannot verify the new archive"));
     }
     let (at, bytes) = (Time(whole_seconds(at)), bytes.load(Ordering::Relaxed));
     Ok(ArchiveReport { name: name.to_owned(), at, bytes, revision })
@@ -135,7 +136,7 @@ pub(super) async fn open_state(
         let answers = futures::future::join_all(questions).await.into_iter().zip(brokers);
         let best = answers.max_by_key(|(status, _)| status.as_ref().ok().map(rank));
         let (status, broker) =
-            best.ok_or_else(|| Reason::BrokerFailed.because("no broker runs"))?;
+            best.ok_or_else(|| Reason::BrokerFailed.because("no broker is running"))?;
         let revision = short_revision(&status.map_err(broker_failed)?.policy.enforced_revision);
         let state = admin.backup(broker).await.map_err(broker_failed)?;
         Ok((revision, state.map_err(broker_failed).boxed()))
@@ -143,7 +144,7 @@ pub(super) async fn open_state(
     patiently(BACKUP_STARTS_WITHIN, attempt).await
 }
 
-/// Chooses an archive, checks all of it, and returns its identities.
+/// Selects and verifies an archive, and returns its identities.
 pub(crate) async fn fetch(
     store: &ArchiveStore,
     keys: &PrivateKeys,
@@ -181,7 +182,7 @@ pub(crate) async fn fetch(
     })
 }
 
-/// Sends the state of an archive to an empty broker, which checks it before it keeps anything.
+/// Sends an archive's state to an empty broker, which verifies it before storing it.
 pub(crate) async fn restore(
     store: &ArchiveStore,
     keys: &PrivateKeys,

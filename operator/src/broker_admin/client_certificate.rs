@@ -1,4 +1,4 @@
-//! The operator's own certificate for the admin API, and whom it trusts there.
+//! The operator's client certificate and trusted CA for the admin API.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use broker_certificates::{PairFault, ServerCheck, Trust, client_config, pem};
 use operator_pki::SecretData;
 use rustls::ClientConfig;
 
-/// The TLS configuration of the operator towards the brokers of one cluster. `Debug` shows nothing of it.
+/// The operator's TLS client configuration for one cluster. `Debug` omits the contents.
 #[derive(Clone)]
 pub struct AdminIdentity {
     config: Arc<ClientConfig>,
@@ -17,17 +17,17 @@ pub struct AdminIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// An entry is missing or damaged.
-    #[error("{entry} of the operator's certificate can't be used: {problem}")]
+    #[error("{entry} of the operator's certificate is unusable: {problem}")]
     Entry {
         /// The entry of the Secret.
         entry: &'static str,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// The entries don't fit together.
-    #[error("the operator's certificate can't be used")]
+    /// The certificate and key are not a valid pair.
+    #[error("cannot use the operator's certificate")]
     Tls {
-        /// Why.
+        /// The cause.
         source: PairFault,
     },
 }
@@ -39,15 +39,15 @@ impl std::fmt::Debug for AdminIdentity {
 }
 
 impl AdminIdentity {
-    /// The identity that a Secret holds: `tls.crt`, `tls.key`, and `ca.crt`, the only authority that is trusted.
+    /// Loads `tls.crt`, `tls.key` and `ca.crt`, the only trusted CA, from a Secret.
     ///
     /// # Errors
-    /// [`IdentityError`]: an entry is missing, damaged, or does not fit the others.
+    /// [`IdentityError`]: an entry is missing, invalid, or does not match the others.
     pub fn from_secret_data(data: &SecretData) -> Result<Self, IdentityError> {
         Self::new(data, true)
     }
 
-    /// One that trusts the same brokers, and shows them no certificate.
+    /// An identity that trusts the same CA but presents no client certificate.
     pub(crate) fn anonymous(data: &SecretData) -> Result<Self, IdentityError> {
         Self::new(data, false)
     }
@@ -63,7 +63,7 @@ impl AdminIdentity {
     }
 }
 
-/// A client that trusts the Secret's `ca.crt`, and shows its `tls.crt` if `has_certificate`.
+/// A client that trusts the Secret's `ca.crt`, and presents its `tls.crt` if `has_certificate`.
 pub(crate) fn tls_config(
     data: &SecretData,
     has_certificate: bool,

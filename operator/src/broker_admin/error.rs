@@ -1,78 +1,78 @@
-//! Why a broker did not do what it was asked.
+//! Errors of the admin API client.
 
 use broker_admin_api::{ErrorBody, Reason};
 
 /// Why a call to a broker's admin API failed. Classify by variant or by [`AdminError::refusal`], never by text.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
-    /// Nothing listens there, or the name does not resolve.
-    #[error("could not connect to the admin API of broker {broker}")]
+    /// The connection failed, or the host name does not resolve.
+    #[error("cannot connect to the admin API of broker {broker}")]
     Connect {
         /// The broker's name.
         broker: String,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The TLS handshake failed: another authority, another name, or our certificate is not trusted.
+    /// The TLS handshake failed: wrong CA, wrong name, or untrusted client certificate.
     #[error("the TLS handshake with the admin API of broker {broker} failed")]
     Handshake {
         /// The broker's name.
         broker: String,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// No answer in time; a change may still take effect.
-    #[error("broker {broker} did not answer {path} within {seconds} s")]
+    /// The request timed out; a change may still take effect.
+    #[error("broker {broker} did not respond to {path} within {seconds} s")]
     TimedOut {
         /// The broker's name.
         broker: String,
-        /// What it was asked.
+        /// The request path.
         path: String,
-        /// How long it was waited for.
+        /// The timeout.
         seconds: u64,
     },
-    /// The connection broke, or what arrived is not HTTP.
-    #[error("the connection to the admin API of broker {broker} broke")]
+    /// The connection was lost, or the response is not HTTP.
+    #[error("lost the connection to the admin API of broker {broker}")]
     Http {
         /// The broker's name.
         broker: String,
-        /// Why.
+        /// The cause.
         source: hyper::Error,
     },
-    /// The broker refused.
+    /// The broker rejected the request.
     #[error("broker {broker} refused {path}: {}", body.message)]
     Refused {
         /// The broker's name.
         broker: String,
-        /// What it was asked.
+        /// The request path.
         path: String,
-        /// The refusal.
+        /// The error response.
         body: Box<ErrorBody>,
     },
-    /// The answer is not what the API says.
-    #[error("broker {broker} answered {path} with something else than expected: {problem}")]
+    /// The response does not conform to the API.
+    #[error("unexpected response from broker {broker} to {path}: {problem}")]
     Unexpected {
         /// The broker's name.
         broker: String,
-        /// What it was asked.
+        /// The request path.
         path: String,
-        /// What is unexpected.
+        /// A description of the mismatch.
         problem: String,
     },
-    /// The request could not be made.
-    #[error("the request {path} to broker {broker} could not be made: {problem}")]
+    /// The request could not be built.
+    #[error("cannot send request {path} to broker {broker}: {problem}")]
     Request {
         /// The broker's name.
         broker: String,
-        /// What it was to be asked.
+        /// The request path.
         path: String,
-        /// Why.
+        /// The cause.
         problem: String,
     },
 }
 
 impl AdminError {
-    /// The broker's refusal, if it is one.
+    /// The broker's error response, if any.
     #[must_use]
     pub fn refusal(&self) -> Option<&ErrorBody> {
         match self {
@@ -81,13 +81,13 @@ impl AdminError {
         }
     }
 
-    /// The reason of the broker's refusal, if it is one.
+    /// The reason in the broker's error response, if any.
     #[must_use]
     pub fn reason(&self) -> Option<Reason> {
         self.refusal().map(|body| body.reason)
     }
 
-    /// The kind of failure as metrics name it.
+    /// The error kind as a metric label value.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -101,7 +101,7 @@ impl AdminError {
         }
     }
 
-    /// The message with those of its sources, for people.
+    /// Formats the error with its causes.
     #[must_use]
     pub fn chain(&self) -> String {
         crate::error_chain::chain(self)

@@ -1,4 +1,4 @@
-//! The admin API over HTTPS with mutual TLS, on connections that are kept.
+//! The admin API client over HTTPS, with mutual TLS and connection pooling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,21 +16,21 @@ use crate::http_client::HttpClient;
 
 /// From the first packet to the end of the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// For a question.
+/// Timeout for read requests.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// For a change: it waits for a commit, and for an election when the leader has just gone.
+/// Timeout for writes, which wait for a commit and possibly a leader election.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Outcome = Result<Response<Bytes>, AdminError>;
 
-/// Speaks to brokers over HTTPS.
+/// An HTTPS client for the brokers' admin API.
 #[derive(Debug)]
 pub struct HttpsAdmin {
     pub(super) client: HttpClient,
 }
 
 impl HttpsAdmin {
-    /// A client with this certificate. Make a new one when the certificate was renewed.
+    /// Creates a client. Create a new one after the certificate is renewed.
     #[must_use]
     pub fn new(identity: AdminIdentity) -> Self {
         Self::with_dial(identity, Arc::new(Tcp))
@@ -42,7 +42,7 @@ impl HttpsAdmin {
         Self { client: HttpClient::new(Some(identity.config()), dial, CONNECT_TIMEOUT) }
     }
 
-    /// The answer to a `GET` of one of the [`path`]s.
+    /// Sends a `GET` to one of the [`path`]s.
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.
@@ -56,7 +56,7 @@ impl HttpsAdmin {
         question.decode(&self.ask(&question, Bytes::new()).await?)
     }
 
-    /// The answer to a `POST` to one of the [`path`]s.
+    /// Sends a `POST` to one of the [`path`]s.
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.
@@ -73,7 +73,7 @@ impl HttpsAdmin {
         question.decode(&self.ask(&question, body.into()).await?)
     }
 
-    /// Passes a request on with all its headers. A refusal is an answer like any other.
+    /// Proxies a request with all its headers. Error responses are returned unchanged.
     pub(crate) async fn relay(&self, broker: &BrokerEndpoint, request: &Request<Bytes>) -> Outcome {
         let timeout = CHANGE_TIMEOUT + self.client.dial.detour();
         let path = request.uri().to_string();

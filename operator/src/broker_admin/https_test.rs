@@ -1,4 +1,4 @@
-//! The client against an HTTPS server that asks for the operator's certificate.
+//! Tests of the client against an HTTPS server that requires the operator's certificate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

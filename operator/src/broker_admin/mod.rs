@@ -1,7 +1,7 @@
-//! The brokers' admin API as the operator uses it: the only place where the operator talks to brokers.
+//! The admin API client, through which the operator sends all requests to brokers. IO.
 //!
-//! [`BrokerAdmin`] is what the controllers and the local platform are written against; [`HttpsAdmin`] speaks to real brokers,
-//! in tests, brokers in memory answer. IO; decides nothing.
+//! The controllers and local mode use the [`BrokerAdmin`] trait. [`HttpsAdmin`] implements it for
+//! real brokers, and tests use in-memory fakes.
 
 mod client_certificate;
 mod error;
@@ -30,18 +30,18 @@ pub use error::AdminError;
 pub use https::HttpsAdmin;
 pub use transfer::BackupStream;
 
-/// An answer that arrives later.
+/// The future of an admin API response.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
 
 /// Declares [`BrokerAdmin`] and implements it for [`HttpsAdmin`]. Each row is a `POST` to a path.
 macro_rules! calls {
     ($($(#[$doc:meta])* $name:ident($request:ty) -> $answer:ty = $path:ident;)*) => {
-        /// What a broker can be asked. Each call has a time-out of its own and may be dropped at any
-        /// time; a dropped change may still take effect.
+        /// The admin API operations. Each call has its own timeout and may be cancelled at any
+        /// time; a cancelled change may still take effect.
         pub trait BrokerAdmin: Send + Sync {
-            /// What the broker says of itself.
+            /// Returns the broker's status.
             fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus>;
-            /// The policy revision that it has applied, and its buckets' digests.
+            /// Returns the applied policy revision and the bucket digests.
             fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests>;
             /// The keys of one bucket.
             fn policy_bucket<'a>(&'a self, broker: &'a BrokerEndpoint, bucket: BucketIndex)
@@ -74,7 +74,7 @@ macro_rules! calls {
 }
 
 calls! {
-    /// Those of the keys that other writers own.
+    /// Returns the keys that are owned by other writers.
     policy_owners([RecordKey]) -> Vec<Ownership> = POLICY_OWNERS;
     /// The sinks, rules and bridges among the keys.
     policy_records([RecordKey]) -> Vec<Record> = POLICY_RECORDS;
@@ -82,26 +82,26 @@ calls! {
     access_record(RightsName) -> RightsRecord = RIGHTS_READ;
     /// Commits a change of the policy.
     change_policy(PolicyChange) -> PolicyChangeApplied = POLICY_CHANGES;
-    /// Puts certificates on the list of revoked ones.
+    /// Adds certificates to the revocation list.
     revoke(RevokeRequest) -> Revoked = REVOCATIONS;
-    /// The parts of that list that have changed.
+    /// Returns the changed parts of the revocation list.
     revocations(ListQuery) -> ListChanges = REVOCATIONS_LIST;
-    /// Founds the cluster on this broker.
+    /// Bootstraps the cluster on this broker.
     bootstrap(BootstrapRequest) -> MembershipChanged = BOOTSTRAP;
-    /// Adds a broker without a vote; the leader answers.
+    /// Adds a learner. Leader only.
     add_learner(AddLearnerRequest) -> MembershipChanged = LEARNERS;
-    /// Gives a learner its vote; the leader answers.
+    /// Promotes a learner to voter. Leader only.
     promote(PromoteRequest) -> MembershipChanged = VOTERS;
-    /// Takes a voter's vote; the leader answers.
+    /// Demotes a voter to learner. Leader only.
     demote(DemoteRequest) -> MembershipChanged = DEMOTE;
-    /// Takes a member out; the leader answers.
+    /// Removes a member. Leader only.
     remove(RemoveRequest) -> MembershipChanged = REMOVE;
-    /// Hands leadership over; the leader answers.
+    /// Transfers leadership. Leader only.
     transfer(TransferRequest) -> TransferAccepted = TRANSFER;
-    /// Starts or ends moving clients away.
+    /// Starts or stops a drain.
     drain(DrainRequest) -> DrainStatus = DRAIN;
-    /// Moves some clients away from a broker that goes on serving.
+    /// Moves some clients off a broker without draining it.
     move_clients(MoveRequest) -> MoveStatus = CLIENTS_MOVE;
-    /// Replaces what the console shows of the operator's findings.
+    /// Replaces the operator's diagnosis shown in the console.
     diagnosis(DiagnosisReport) -> IgnoredAny = DIAGNOSIS;
 }

@@ -1,4 +1,4 @@
-//! One call of the admin API: its request, its answer, and the errors that name it.
+//! One admin API call: building the request, parsing the response and reporting errors.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use serde::de::DeserializeOwned;
 use super::{AdminError, BrokerEndpoint};
 use crate::http_client::HttpError;
 
-/// Largest answer that is read, in bytes: a bucket's keys of a policy with millions of records.
+/// Maximum response size. Fits one bucket's keys in a policy with millions of records.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// One question, without its body.
+/// A request without its body.
 pub(super) struct Question {
     pub(super) broker: BrokerEndpoint,
     pub(super) method: Method,
     path: String,
     pub(super) timeout: Duration,
-    /// They replace the usual ones.
+    /// Overrides the default headers.
     pub(super) headers: HeaderMap,
 }
 

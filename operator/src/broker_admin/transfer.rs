@@ -1,5 +1,5 @@
-//! Backups on their way from and to a broker. Each has a connection of its own, and may take as
-//! long as it makes progress.
+//! Backup download and upload. Each transfer has a dedicated connection, and times out only if it
+//! stalls.
 
 use std::io;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use tokio::time::timeout;
 use super::question::Question;
 use super::{AdminError, BrokerEndpoint, HttpsAdmin};
 
-/// Longest wait for the next piece of a backup.
+/// Timeout for the next chunk of a backup.
 const BACKUP_STALLED_MAX: Duration = Duration::from_secs(90);
-/// Longest time without progress of a restore. The broker checks and stores the whole state after
-/// the last piece.
+/// Stall timeout for a restore. The broker verifies and stores the whole state after the last
+/// chunk.
 const RESTORE_STALLED_MAX: Duration = Duration::from_secs(600);
 const OCTETS: &str = "application/octet-stream";
 
-/// The pieces of a backup. A backup that was cut short ends with an error.
+/// The chunks of a backup. A truncated backup ends with an error.
 pub type BackupStream = BoxStream<'static, Result<Bytes, AdminError>>;
 
 impl HttpsAdmin {
-    /// The cluster's state, as `broker` writes it. It holds secrets.
+    /// Downloads the cluster's state, which contains secrets, from `broker`.
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.
@@ -56,8 +56,8 @@ impl HttpsAdmin {
         Ok(pieces.boxed())
     }
 
-    /// Founds the cluster on the empty `broker` from a backup. `allow_foreign` accepts the backup
-    /// of another cluster. An error among the pieces breaks the request, and nothing is restored.
+    /// Bootstraps the cluster on the empty `broker` from a backup. `allow_foreign` accepts another
+    /// cluster's backup. A stream error aborts the request, and nothing is restored.
     ///
     /// # Errors
     /// [`AdminError`]: the broker can't be reached, or it refuses.

@@ -1,4 +1,4 @@
-//! `audit`.
+//! The `audit` command: prints the audit trail.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use super::session::Session;
 use crate::args::duration;
 use crate::broker_admin::BrokerEndpoint;
 
-/// The time between two questions of `--follow`.
+/// Polling interval of `--follow`.
 const POLL: Duration = Duration::from_secs(1);
-/// Its wait after a failure. Each new try may ask for a certificate.
+/// Delay after a failed poll. Each retry may request a certificate.
 const RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct AuditArgs {
-    /// Only entries that hold this name of a user, role, object or client.
+    /// Only entries that mention this user, role, object or client.
     name: Option<String>,
-    /// Only refusals.
+    /// Only denied requests.
     #[arg(long, conflicts_with = "changes")]
     refused: bool,
     /// Only changes and actions.
@@ -31,10 +31,10 @@ pub(super) struct AuditArgs {
     /// Only entries newer than this, such as 10m.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     since: Option<Duration>,
-    /// Only entries with a higher number.
+    /// Only entries after this sequence number.
     #[arg(long, value_name = "NUMBER")]
     after: Option<u64>,
-    /// The last entries; -1 for all [default: 100, or all with --since or --after].
+    /// Number of recent entries; -1 for all [default: 100, or all with --since or --after].
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     tail: Option<i64>,
     /// Keep printing new entries.
@@ -60,7 +60,7 @@ pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<Answer>
     page.entries.drain(..older);
     session.progress.stop();
     if older > 0 && args.tail.is_none() {
-        session.progress.note(&format!("{older} older entries are left out: use --tail -1"));
+        session.progress.note(&format!("{older} older entries omitted: use --tail -1"));
     } else if page.entries.is_empty() && !args.follow {
         session.progress.note("no audit entries found");
     }
@@ -85,7 +85,7 @@ async fn connect(session: &Session) -> Result<(Brokers, BrokerEndpoint)> {
     Ok((brokers, broker))
 }
 
-/// All matching entries as one page. The trail's bound limits it.
+/// Returns all matching entries as one page, bounded by the audit trail's size limit.
 pub(super) async fn read(
     brokers: &Brokers,
     broker: &BrokerEndpoint,
@@ -110,11 +110,13 @@ pub(super) async fn read(
     }
 }
 
-/// Returns false once the reader has gone.
+/// Returns false once standard output is closed.
 fn print(session: &Session, page: &AuditPage) -> Result<bool> {
     if page.missed > 0 {
-        let note =
-            format!("{} entries have left the trail; the brokers' logs have them", page.missed);
+        let note = format!(
+            "{} entries were evicted from the audit trail; see the broker logs",
+            page.missed
+        );
         session.progress.note(&note);
     }
     for line in &page.entries {
@@ -125,7 +127,7 @@ fn print(session: &Session, page: &AuditPage) -> Result<bool> {
     Ok(true)
 }
 
-/// Names are quoted, so that a client's name can't pass for another part of the line.
+/// Names are quoted, so that a client cannot forge other parts of the line.
 fn text(line: &AuditLine) -> String {
     let given = |text: &&String| !text.is_empty();
     let time = Timestamp::from_second(line.time).unwrap_or_default();

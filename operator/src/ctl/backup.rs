@@ -1,4 +1,4 @@
-//! `backup` and `restore`, on `crate::backup::manual`.
+//! The `backup` and `restore` commands, built on `crate::backup::manual`.
 
 use std::sync::Arc;
 
@@ -43,14 +43,14 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answe
     let seal = Seal::for_arguments(&args.encrypt_to)?;
     let (ending, advice) = match seal {
         Some(_) => ("backup.age", "It is encrypted: a restore needs the private key"),
-        None => ("backup", "It holds keys and passwords: keep it safe"),
+        None => ("backup", "It contains keys and passwords: keep it safe"),
     };
     let cluster = session.cluster(args.name.as_deref()).await?;
     let brokers = Brokers::of(session, &cluster).await?;
     let able = brokers.current().await?.into_iter().find(|(_, raft)| leads(raft) || raft.caught_up);
     let (broker, _) = able.with_context(|| {
         let (command, name) = (session.command(), cluster.name_any());
-        format!("a backup needs a quorum, and no broker that answers has one: see `{command} status {name}`")
+        format!("a backup needs a quorum, but no reachable broker has one: see `{command} status {name}`")
     })?;
     let file = args.file.clone().unwrap_or_else(|| file_name(&cluster.name_any(), ending));
     let progress = counting(session, format!("saving from {}", broker.name));
@@ -68,14 +68,15 @@ pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Ans
     let keys = PrivateKeys::in_files(&args.key_file);
     manual::prepare_restore(&platform(session)?, &cluster, &args.file, &keys, args.allow_foreign)
         .await?;
-    // Only now does the admin certificate come from the restored CA. A personal one may not yet.
+    // The shared admin certificate now comes from the restored CA. A personal one might not yet.
     let brokers = Brokers::with(session, &cluster, certificate::shared(session, &name)).await?;
     let first = brokers.named(&ClusterNames::new(&name).broker(0))?;
     session.progress.say(&format!("waiting for {} to load its new certificates", first.name));
     let progress = counting(session, format!("sending to {}", first.name));
     let restored = manual::restore(&brokers.admin, first, &args.file, &keys, progress).await?;
     let (age, command) = (relative(restored.backup.created_at), session.command());
-    let line =
-        format!("restored the state of {age}. The other brokers join now: {command} status {name}");
+    let line = format!(
+        "restored the state from {age}. The other brokers are joining: {command} status {name}"
+    );
     Ok(Answer::done(&line, json!(restored)))
 }

@@ -1,4 +1,4 @@
-//! The way to a cluster's brokers: a port-forward on Kubernetes, and loopback without it.
+//! Connections to a cluster's brokers: port-forwards on Kubernetes, loopback in local mode.
 
 use std::cmp::Reverse;
 use std::io;
@@ -23,10 +23,10 @@ use crate::broker_admin::{
     AdminError, AdminIdentity, BrokerAdmin as _, BrokerEndpoint, Dial, HttpsAdmin, Tcp, Wire,
 };
 
-/// A leader has lost its quorum after this silence.
+/// A leader that has not heard from a quorum for this long is considered to have lost it.
 const QUORUM_SILENT_MS_MAX: u64 = 3_000;
 
-/// Refusals that need no broker's name, since every broker gives them.
+/// Errors that are the same on every broker, so messages omit the broker name.
 const ALIKE_EVERYWHERE: [Reason; 4] =
     [Reason::InvalidField, Reason::Forbidden, Reason::AlreadyExists, Reason::FeatureLevelTooLow];
 
@@ -54,7 +54,7 @@ pub(super) fn dial(session: &Session) -> Result<Arc<dyn Dial>> {
         Platform::Kubernetes(client) => {
             Ok(Arc::new(PortForward(Api::namespaced(client.clone(), &session.namespace))))
         }
-        // The ports of a stopped cluster may be another program's by now.
+        // Another process may have reused a stopped cluster's ports.
         Platform::Local(folder) => match folder.stopped() {
             Some(stopped) => bail!(stopped),
             None => Ok(Arc::new(Tcp)),
@@ -67,7 +67,7 @@ pub(super) fn endpoint(name: String, port: u16) -> BrokerEndpoint {
     BrokerEndpoint { name, host: "127.0.0.1".into(), port, server_name: "localhost".into() }
 }
 
-/// The brokers that the spec wants, and those that still run.
+/// The desired brokers, plus any that are still running.
 pub(super) fn broker_names(cluster: &MqttCluster) -> Vec<String> {
     let names = ClusterNames::new(cluster.name_any());
     let reported = || cluster.status.iter().flat_map(|status| &status.brokers);
@@ -164,7 +164,7 @@ impl Brokers {
         self.admin.post(broker, path, body).await.map_err(plain)
     }
 
-    /// Asks all brokers at once. Each answer comes with its broker's name.
+    /// Queries all brokers concurrently. Returns each response with its broker's name.
     pub(super) async fn ask_all<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -177,10 +177,10 @@ impl Brokers {
     }
 }
 
-/// The answers of several brokers.
+/// Responses from several brokers.
 pub(super) struct Answers<T> {
     pub(super) given: Vec<T>,
-    /// The reasons why the others gave none.
+    /// The errors of the brokers that did not respond.
     pub(super) missing: Vec<String>,
 }
 

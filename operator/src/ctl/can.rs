@@ -1,4 +1,4 @@
-//! `can`: a broker decides by the policy in force, and its ACL is traced back to the manifest.
+//! The `can` command: evaluates the active policy and maps the deciding ACL to its manifest.
 
 use anyhow::Result;
 use broker_admin_api::{AccessAction, AccessDecision, AccessRequest, OutsideIdentity, path};
@@ -34,7 +34,7 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<Answer> {
     let is_yes = decision.refusal.is_none() && decision.explanation.is_allowed;
     let source = match &decision.refusal {
         Some(refusal) => {
-            Source { because: format!("it can't connect: {refusal}"), ..Source::default() }
+            Source { because: format!("the user cannot connect: {refusal}"), ..Source::default() }
         }
         None => source(session, args.action, &decision.explanation).await?,
     };
@@ -47,8 +47,7 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<Answer> {
     let is_unknown =
         decision.identity.is_none() && matches!(decision.explanation.because, Because::UnknownUser);
     if is_unknown && !cluster.spec.authentication.is_empty() {
-        let hint =
-            "for an offline user of a jwt, http or certificates source, give --source and --group";
+        let hint = "for an offline user of a jwt, http or certificates provider, specify --source and --group";
         lines.push(("Hint", hint.to_owned()));
     }
     lines.push(("Client ID", request.client_id.clone()));
@@ -58,7 +57,7 @@ pub(super) async fn can(session: &Session, args: &CanArgs) -> Result<Answer> {
     Ok(Answer { text, json, is_yes })
 }
 
-/// Asks all current brokers.
+/// Queries all brokers that have the replicated state.
 pub(super) async fn explain(
     session: &Session,
     cluster: &MqttCluster,
@@ -72,12 +71,12 @@ pub(super) async fn explain(
     AccessDecision::rank(&mut decisions);
     let decision = decisions.remove(0);
     if decisions.iter().any(|other| other.revision != decision.revision) {
-        session.progress.note("the rights are changing at this moment: ask again");
+        session.progress.note("the access policy is being updated: try again");
     }
     Ok(decision)
 }
 
-/// The source and the groups of an outside user.
+/// The identity provider and groups of an external user.
 pub(super) fn identity_facts(identity: &OutsideIdentity) -> [(&'static str, String); 2] {
     let groups = (!identity.groups.is_empty()).then(|| identity.groups.join(", "));
     [("Source", identity.source.clone()), ("Groups", or_dash(groups))]

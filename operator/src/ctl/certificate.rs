@@ -1,4 +1,4 @@
-//! The certificate for the admin API: a personal one from the operator, or else the admin Secret's.
+//! Obtains an admin API certificate: a personal one, or the shared one in the admin Secret.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use tokio::time::{Instant, sleep};
 use super::platform::{Platform, in_time};
 use super::session::Session;
 
-/// Longest wait for the operator. It covers a change of its leader.
+/// Timeout for the operator's response. Long enough for a leader change.
 const WAIT: Duration = Duration::from_secs(25);
-/// The same for a user who can take the Secret instead.
+/// The timeout for users who can fall back to the admin Secret.
 const WAIT_WITH_SECRET: Duration = Duration::from_secs(3);
-/// Shortest pause between two looks at the request.
+/// Minimum polling interval for the signing request.
 const LOOK: Duration = Duration::from_millis(25);
 
-/// What a user lacks who may not ask for a certificate.
+/// The hint for users who are not permitted to request a certificate.
 const LOGIN_ADVICE: &str = "ask for a ClusterRoleBinding to the chart's ClusterRole \
     mqtt-operator-api-login (docs/reference/admin-api.md)";
 
@@ -38,7 +38,7 @@ pub(super) async fn best(session: &Session, cluster: &str) -> Result<SecretData>
     let kind = super::platform::resource::<ClusterRole>();
     let login_roles = session.platform.values(&kind, None, LOGIN_ROLE_SELECTOR);
     let (secret, login_roles) = tokio::join!(shared(session, cluster), login_roles);
-    // A cluster's administrator may always send a request, but shall not wait where nobody signs.
+    // Cluster administrators can always create a request, so skip it if there is no signer.
     if login_roles.is_ok_and(|roles| roles.is_empty()) {
         return secret;
     }
@@ -46,7 +46,9 @@ pub(super) async fn best(session: &Session, cluster: &str) -> Result<SecretData>
     match (personal(client, &session.namespace, cluster, wait).await, secret) {
         (Ok(data), _) | (Err(_), Ok(data)) => Ok(data),
         (Err(personal), Err(secret)) => {
-            bail!("you got no personal certificate: {personal:#}. Nor the shared one: {secret:#}")
+            bail!(
+                "cannot get a personal certificate: {personal:#}. Cannot read the shared one: {secret:#}"
+            )
         }
     }
 }
@@ -74,12 +76,12 @@ async fn personal(
         sleep(LOOK.max(started.elapsed() / 8)).await;
         if let Some(outcome) = access::outcome(&in_time(api.get(&name)).await?) {
             let chain = String::from_utf8_lossy(outcome.map_err(|why| anyhow!("{why}"))?);
-            return key.secret_data(&chain).context("the operator's answer lacks the CA");
+            return key.secret_data(&chain).context("the operator's response contains no CA");
         }
     }
     bail!(
-        "the operator did not answer the CertificateSigningRequest {name} within {} s: check that it \
-         runs, and the chart's value personalCertificates",
+        "the operator did not sign the CertificateSigningRequest {name} within {} s: check that it \
+         is running, and check the chart value personalCertificates",
         wait.as_secs()
     )
 }

@@ -1,4 +1,4 @@
-//! `clients` and `disconnect`.
+//! The `clients` and `disconnect` commands.
 
 use anyhow::{Result, anyhow};
 use broker_admin_api::{
@@ -52,7 +52,7 @@ pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<Ans
     })
 }
 
-/// Drops the brokers that can't list, and puts one with the current state first.
+/// Drops brokers that cannot list clients, and moves an up-to-date broker to the front.
 async fn keep_able(brokers: &mut Brokers) -> Result<Vec<String>> {
     let nobody = ClientRequest { client_id: String::new() };
     let able = brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &nobody).await?;
@@ -106,11 +106,11 @@ fn row(client: &ClientSummary) -> [String; 8] {
     ]
 }
 
-/// The error for a client that no broker has. A silent broker may have it.
+/// The error for a client that was not found. It may be on an unreachable broker.
 fn absent(fact: &str, missing: &[String]) -> anyhow::Error {
     match missing {
-        [] => anyhow!("{fact}: `clients --search TEXT` finds a part of an identifier"),
-        _ => anyhow!("{fact} on the brokers that answered\n{}", missing.join("\n")),
+        [] => anyhow!("{fact}: use `clients --search TEXT` to match part of a client ID"),
+        _ => anyhow!("{fact} on the brokers that responded\n{}", missing.join("\n")),
     }
 }
 
@@ -175,7 +175,7 @@ fn session_facts(detail: &ClientDetail) -> String {
         (Some(at), _) => format!("expires {}", relative(at)),
         (None, 0) => "ends with the connection".to_owned(),
         (None, u32::MAX) => "never expires".to_owned(),
-        (None, seconds) => format!("expires {} after the connection", span(seconds.into())),
+        (None, seconds) => format!("expires {} after disconnect", span(seconds.into())),
     };
     lines.extend([
         ("Session", format!("{kind}, {end}")),
@@ -194,6 +194,7 @@ pub(super) async fn disconnect(session: &Session, args: &DisconnectArgs) -> Resu
     let found = answers.given.iter().find(|(_, answer)| answer.disconnected);
     let (broker, _) =
         found.ok_or_else(|| absent(&format!("{id:?} is not connected"), &answers.missing))?;
-    let line = format!("disconnected {id:?} from {broker}; to keep it out, suspend its MqttUser");
+    let line =
+        format!("disconnected {id:?} from {broker}; to prevent reconnects, suspend its MqttUser");
     Ok(Answer::done(&line, json!({"client_id": id, "broker": broker})))
 }

@@ -1,5 +1,5 @@
-//! Completion. kubectl runs `kubectl_complete-mqtt` with the words so far, and reads one candidate
-//! a line and then a directive.
+//! Shell completion. kubectl runs `kubectl_complete-mqtt` with the words typed so far, and reads
+//! one candidate per line followed by a directive.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use super::platform::{Kind, is_optional, resource};
 use super::session::{Session, kubeconfig};
 
 const SCRIPT: &str = "#!/bin/sh\nexec kubectl-mqtt __complete \"$@\"\n";
-/// The directives: the shell offers files too, or it doesn't.
+/// Directives that enable or disable file name completion.
 const WITH_FILES: &str = ":0\n";
 const WITHOUT_FILES: &str = ":4\n";
-/// Longest wait for the names of objects.
+/// Timeout for listing object names.
 const NAMES_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) fn print_script(shell: Shell, program: Program) -> Result<bool> {
@@ -47,7 +47,7 @@ pub(super) fn requested_words() -> Option<Vec<String>> {
         .then(|| words.collect())
 }
 
-/// The place in the command line after some words.
+/// The parser state after the words typed so far.
 struct Position<'a> {
     command: &'a Command,
     /// The flag whose value comes next.
@@ -131,7 +131,7 @@ pub(super) async fn print_candidates(words: &[String]) -> Result<bool> {
     write((lines.collect::<String>() + directive).as_bytes()).map(|_| true)
 }
 
-/// The names that a value of this kind may be.
+/// Returns the candidates for a value of this kind.
 async fn values(global: &GlobalArgs, kind: &str) -> Result<Vec<String>> {
     let open = async || {
         Session::open(global, Program::Plugin).await.inspect(|session| session.progress.stop())

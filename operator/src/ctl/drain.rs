@@ -1,4 +1,4 @@
-//! `drain`: moves one broker's clients away, or takes that back.
+//! The `drain` command: moves a broker's clients to other brokers, or undoes a drain.
 
 use std::time::Duration;
 
@@ -37,13 +37,14 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Answer>
         session.progress.say(&format!("draining {name}: {left} clients left, about {seconds} s"));
         tokio::time::sleep(LOOK).await;
         let asked = brokers.admin.get(broker, path::DRAIN).await;
-        status = asked.context("the drain has begun, but its progress is unknown")?;
-        ensure!(status.draining, "the drain of {name} was ended, or the broker has restarted");
+        status = asked.context("the drain has started, but its progress is unknown")?;
+        ensure!(status.draining, "the drain of {name} was cancelled, or the broker has restarted");
     }
     let line = match args.undo {
-        true => format!("{name} takes clients again"),
+        true => format!("{name} accepts clients again"),
         false => format!(
-            "{name} has {} clients and takes no new ones. Rollouts wait until: {} drain {name} --undo",
+            "{name} has {} clients and accepts no new ones. Rollouts are paused until you run: {} \
+             drain {name} --undo",
             status.connections,
             session.command()
         ),
@@ -65,7 +66,8 @@ async fn check(brokers: &Brokers, args: &DrainArgs) -> Result<()> {
     }
     ensure!(
         args.undo || has_other,
-        "no other broker serves, so the clients of {name} could not come back: use --force to drain it anyway"
+        "no other broker is serving, so the clients of {name} could not reconnect: use --force to \
+         drain it anyway"
     );
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Collects the evidence about a cluster. A part that can't be read is a gap and no error, so a
-//! user with few rights still gets an answer.
+//! Collects diagnostic data about a cluster. Unreadable parts are noted instead of failing the
+//! command, so users with limited permissions still get a result.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) struct Gaps(pub(super) Vec<String>);
 
 impl Gaps {
     pub(super) fn note<T>(&mut self, part: &str, read: Result<T>) -> Option<T> {
-        read.inspect_err(|error| self.0.push(format!("without {part}: {error:#}"))).ok()
+        read.inspect_err(|error| self.0.push(format!("skipped {part}: {error:#}"))).ok()
     }
 
     fn all<T>(&mut self, part: &str, read: Result<Vec<T>>) -> std::vec::IntoIter<T> {
@@ -37,7 +37,7 @@ impl Gaps {
     }
 }
 
-/// The evidence that needs no further call.
+/// The diagnostic data available from the object alone.
 pub(super) fn of_object(session: &Session, cluster: MqttCluster) -> Evidence {
     let mut evidence = Evidence::new(cluster, session.command(), Timestamp::now());
     if let Platform::Local(folder) = &session.platform {
@@ -48,12 +48,12 @@ pub(super) fn of_object(session: &Session, cluster: MqttCluster) -> Evidence {
 
 pub(super) async fn collect(session: &Session, cluster: MqttCluster) -> (Evidence, Gaps) {
     let (name, mut gaps) = (cluster.name_any(), Gaps::default());
-    session.progress.say(&format!("asking the brokers of {name}"));
+    session.progress.say(&format!("querying the brokers of {name}"));
     let (kinds, here) = (Dependent::kinds(), Some(&*session.namespace));
     let lists = join_all(kinds.iter().map(|kind| session.platform.dependents(kind, here)));
     let (asked, lists) = tokio::join!(ask(session, &cluster), lists);
     let mut evidence = of_object(session, cluster);
-    evidence.brokers = gaps.note("the brokers' own answers", asked).unwrap_or_else(|| {
+    evidence.brokers = gaps.note("the live broker status", asked).unwrap_or_else(|| {
         let names = broker_names(&evidence.cluster).into_iter();
         names.map(|name| BrokerEvidence { name, ..Default::default() }).collect()
     });
@@ -86,8 +86,8 @@ async fn operator_runs(session: &Session, namespace: &str) -> Result<bool> {
     if is_held(&first, Timestamp::now()) {
         return Ok(true);
     }
-    // This machine's clock may be ahead, or a standby may be about to take over.
-    session.progress.say("waiting for a sign of the operator");
+    // The local clock may be ahead, or a standby may be about to take over.
+    session.progress.say("waiting for the operator to renew its Lease");
     tokio::time::sleep(LEASE_DURATION / 3).await;
     Ok(read().await?.is_some_and(|second| second.spec != first.spec))
 }

@@ -1,4 +1,4 @@
-//! The files that trials read: manifests, and a broker's configuration.
+//! Parses manifests and broker configuration files for the `test` commands.
 
 use std::path::Path;
 
@@ -10,15 +10,15 @@ pub(super) fn is_toml(path: &Path) -> bool {
     path.extension().is_some_and(|end| end.eq_ignore_ascii_case("toml"))
 }
 
-/// The file may hold only the tables of rules, sinks and schemas.
+/// Also accepts a file that contains only rule, sink and schema tables.
 pub(super) fn tables(text: &str) -> Result<RawConfig> {
-    // The first error has the right line.
+    // Only the first error has the correct line number.
     Ok(RawConfig::parse(text).or_else(|error| {
         RawConfig::parse(&format!("data_dir = ''\nlisteners = []\n{text}")).or(Err(error))
     })?)
 }
 
-/// The objects of all documents, also those in a List.
+/// Parses the objects of all documents, including List items.
 pub(super) fn objects(text: &str) -> Result<Vec<Value>> {
     // A snippet could quote a Secret of the same file.
     let documents: Vec<Value> = serde_saphyr::from_multiple(text).map_err(|error| {

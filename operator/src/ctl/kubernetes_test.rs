@@ -1,4 +1,4 @@
-//! The commands against an API server in memory, whose brokers can't be reached.
+//! Tests of the commands against an in-memory API server, with unreachable brokers.
 
 use std::io::Read as _;
 
@@ -114,7 +114,7 @@ async fn a_cluster_is_not_healthy_while_nobody_renews_the_operators_lease() {
         renew(holder, year);
         for line in ["status", "status -A"] {
             let Answer { text, is_yes, .. } = run(&api, line).await.unwrap();
-            assert_eq!((is_yes, text.contains("no operator runs")), (runs, !runs), "{text}");
+            assert_eq!((is_yes, text.contains("no operator is running")), (runs, !runs), "{text}");
         }
     }
     // The operator's clock is far behind, and it renews while the command waits.
@@ -148,7 +148,7 @@ async fn of_several_clusters_the_worst_comes_first_and_none_is_guessed() {
     assert!(!all.is_yes && all.json["items"][0]["name"] == "c", "{}", all.text);
     assert!(run(&api, "status").await.unwrap().is_yes);
     assert!(error("disconnect x").await.contains("a, b: choose one with -c"));
-    assert!(error("drain a-0 -c b").await.contains("--cluster says b"));
+    assert!(error("drain a-0 -c b").await.contains("--cluster is b"));
     assert!(error("status ../secrets").await.contains("lower-case letters"));
 }
 

@@ -1,5 +1,5 @@
-//! The way to the brokers for a command that runs for hours. It renews the caller's certificate, and
-//! goes on with another broker when one fails.
+//! An admin API client for long-running commands. It renews the caller's certificate and fails over
+//! between brokers.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -24,21 +24,21 @@ use super::certificate;
 use super::session::Session;
 use crate::broker_admin::{AdminError, AdminIdentity, HttpsAdmin};
 
-/// How often it is looked whether the certificate is due. The calendar decides, since a laptop sleeps.
+/// Interval between renewal checks. They use wall-clock time, because the host may suspend.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// The longest use of a certificate. The next one has the present CA and role.
+/// Maximum time between renewals, which pick up CA and role changes.
 const RENEW_SECONDS_MAX: i64 = 1_800;
 
-/// Who asks a broker.
+/// The identity with which a request is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asker {
-    /// The person who runs the command, by a certificate.
+    /// The user who runs the command, authenticated by certificate.
     Caller,
-    /// Somebody without any role.
+    /// An anonymous client with no role.
     Stranger,
 }
 
-/// What one certificate gives.
+/// The clients built from one certificate.
 struct Way {
     brokers: Brokers,
     anonymous: HttpsAdmin,
@@ -46,13 +46,13 @@ struct Way {
     renew_at: i64,
 }
 
-/// The brokers of one cluster.
+/// A failover client for one cluster's brokers.
 pub(super) struct Lasting {
     cluster: String,
     way: Mutex<Arc<Way>>,
-    /// The broker that is asked first.
+    /// The broker to try first.
     current: AtomicUsize,
-    /// Whether no broker took the certificate. A new one may help.
+    /// Whether all brokers failed with this certificate. Renewal may help.
     is_troubled: AtomicBool,
 }
 
@@ -65,7 +65,7 @@ impl Way {
         Ok(Self { brokers, anonymous, renew_at })
     }
 
-    /// A broker that has a console, by preference a ready one.
+    /// Selects a broker that supports the console, preferably a ready one.
     async fn best(&self) -> Result<usize> {
         let brokers = &self.brokers;
         let asked = brokers.all.iter().enumerate().map(|(at, broker)| async move {
@@ -78,7 +78,7 @@ impl Way {
 }
 
 impl Lasting {
-    /// Fails unless a broker answers that is new enough for the console.
+    /// Fails unless a reachable broker supports the console.
     pub(super) async fn open(session: &Session, cluster: &MqttCluster) -> Result<Self> {
         let way = Way::open(session, cluster).await?;
         Ok(Self {
@@ -89,7 +89,7 @@ impl Lasting {
         })
     }
 
-    /// Renews the certificate and the list of brokers whenever that is due.
+    /// Periodically renews the certificate and refreshes the broker list.
     pub(super) async fn keep(&self, session: &Session) -> Infallible {
         let mut told = String::new();
         loop {
@@ -104,14 +104,14 @@ impl Lasting {
                 Ok(way) => (*self.way.lock(), told) = (Arc::new(way), String::new()),
                 Err(problem) if problem == told => {}
                 Err(problem) => {
-                    session.progress.note(&format!("your certificate was not renewed: {problem}"));
+                    session.progress.note(&format!("cannot renew your certificate: {problem}"));
                     told = problem;
                 }
             }
         }
     }
 
-    /// Asks the brokers in turn. A request that may have changed something is never sent twice.
+    /// Tries each broker in turn. Never retries a request that may have taken effect.
     pub(super) async fn send(
         &self,
         asker: Asker,
@@ -138,17 +138,17 @@ impl Lasting {
             failures.push(error.chain());
         }
         self.is_troubled.store(true, Relaxed);
-        Err(anyhow!("no broker answers: {}", failures.join("; ")))
+        Err(anyhow!("no broker is reachable: {}", failures.join("; ")))
     }
 }
 
-/// When the certificate ends, in Unix seconds.
+/// The certificate's expiry, in Unix seconds.
 fn end_of(data: &SecretData) -> Option<i64> {
     let chain = pem::certificates(Path::new("tls.crt"), data.get("tls.crt")?).ok()?;
     Some(Facts::of(chain.first()?)?.not_after)
 }
 
-/// Half of the remaining life is left for attempts that fail.
+/// Reserves half of the remaining lifetime for retries.
 fn renew_at(end: Option<i64>, now: i64) -> i64 {
     now + end.map_or(RENEW_SECONDS_MAX, |end| ((end - now) / 2).min(RENEW_SECONDS_MAX))
 }

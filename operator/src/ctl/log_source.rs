@@ -1,4 +1,4 @@
-//! The log of one process: a container's, or a file.
+//! Reads one process's log from a container or a file.
 
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use operator_core::cluster::names::{MANAGER, NAME_LABEL};
 use super::platform::{Platform, in_time};
 use super::session::Session;
 
-/// Most bytes that are read from the end of a file.
+/// Maximum bytes read from the end of a file.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
 /// One line of a log.
@@ -29,7 +29,7 @@ pub(super) struct Line {
 pub(super) struct Excerpt {
     pub(super) tail: Option<u32>,
     pub(super) since: Option<Timestamp>,
-    /// A file has the lines of earlier processes anyway.
+    /// Ignored for files, which already include earlier runs.
     pub(super) previous: bool,
 }
 
@@ -87,7 +87,7 @@ impl LogSource {
         Ok(lines.split_off(surplus))
     }
 
-    /// Further lines, until the container ends or the file has no more.
+    /// Streams further lines until the container exits or the file ends.
     pub(super) async fn resume(&mut self) -> Result<LocalBoxStream<'_, Result<Line>>> {
         // The API server takes whole seconds, so it repeats some lines.
         let seen = matches!(self.origin, Origin::Container { .. }).then_some(self.latest);
@@ -116,7 +116,7 @@ impl LogSource {
             }
             Origin::File { path, offset } => {
                 let lines = whole_lines(path, offset);
-                let lines = lines.with_context(|| format!("could not read {}", path.display()))?;
+                let lines = lines.with_context(|| format!("cannot read {}", path.display()))?;
                 futures::stream::iter(lines).map(Ok).boxed_local()
             }
         };
@@ -124,7 +124,7 @@ impl LogSource {
     }
 }
 
-/// Splits the time off a line. A line without one has the time of the line before.
+/// Parses a line's timestamp. A line without one inherits the previous timestamp.
 fn stamped(line: &str, latest: &mut Timestamp) -> Line {
     let split = line.split_once(' ').and_then(|(time, text)| Some((time.parse().ok()?, text)));
     let (at, text) = split.unwrap_or((*latest, line));
@@ -135,7 +135,7 @@ fn stamped(line: &str, latest: &mut Timestamp) -> Line {
 fn whole_lines(path: &Path, offset: &mut u64) -> std::io::Result<Vec<String>> {
     let mut file = std::fs::File::open(path)?;
     let length = file.metadata()?.len();
-    // A shorter file is a new one.
+    // A file that has shrunk was rotated.
     let start = if length < *offset { 0 } else { *offset };
     let start = file.seek(SeekFrom::Start(start.max(length.saturating_sub(FILE_BYTES_MAX))))?;
     let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! Connects to a cluster as one of its users, with the user's Secret and no other.
+//! Opens an MQTT connection as an MqttUser, using only that user's Secret.
 
 use std::time::Duration;
 
@@ -52,15 +52,15 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
     }
     let mut brokers = endpoints(session, &cluster, listener);
     brokers.retain(|broker| args.broker.as_ref().is_none_or(|name| *name == broker.name));
-    ensure!(!brokers.is_empty(), "the cluster {} runs no such broker", cluster.name_any());
-    // A broker that hangs would use up its whole time before the next one is tried.
+    ensure!(!brokers.is_empty(), "cluster {} has no such broker", cluster.name_any());
+    // Try serving brokers first, because a hung broker costs a full timeout.
     brokers.sort_by_key(|broker| !is_said_to_serve(&cluster, &broker.name));
     let (dial, mut failures) = (dial(session)?, Vec::new());
     for broker in &brokers {
         session.progress.say(&format!("connecting to {}", broker.name));
         let attempt =
             tokio::time::timeout(CONNECT_WITHIN, attempt(&*dial, broker, tls.as_ref(), &options));
-        let error = match attempt.await.unwrap_or_else(|_| Err(anyhow!("no answer in time"))) {
+        let error = match attempt.await.unwrap_or_else(|_| Err(anyhow!("timed out"))) {
             Ok(link) => return Ok(link),
             Err(error) => error,
         };
@@ -78,7 +78,7 @@ pub(super) async fn connect(session: &Session, args: &LoginArgs) -> Result<Link>
         }
         failures.push(format!("{}: {error:#}", broker.name));
     }
-    bail!("no broker took the connection\n{}", failures.join("\n"))
+    bail!("no broker accepted the connection\n{}", failures.join("\n"))
 }
 
 fn is_said_to_serve(cluster: &MqttCluster, broker: &str) -> bool {
@@ -109,7 +109,7 @@ async fn attempt(
     Ok(link)
 }
 
-/// The first listener that takes the user, by preference an encrypted one.
+/// The first listener that accepts the user's credentials, preferring TLS.
 fn listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> {
     let method =
         if has_certificate { AuthenticationMethod::X509 } else { AuthenticationMethod::Password };
@@ -119,18 +119,19 @@ fn listener(listeners: &[Listener], has_certificate: bool) -> Result<&Listener> 
             && (has_certificate || listener.client_certificates() != ClientCertificates::Required)
     });
     suitable.min_by_key(|listener| !listener.protocol.is_tls()).context(
-        "no mqtts or mqtt listener takes this user's credentials, and the plugin does not speak WebSocket or HTTP",
+        "no mqtts or mqtt listener accepts this user's credentials, and the plugin does not \
+         support WebSocket or HTTP",
     )
 }
 
-/// An identifier that the user may take, and that no device has.
+/// Generates a client ID that the user may use and that collides with no device.
 fn client_id(user: &MqttUser) -> Result<String> {
     let allowed = &user.spec.client_ids;
     let prefix = allowed.iter().find_map(|id| id.strip_suffix('*'));
     ensure!(
         allowed.is_empty() || prefix.is_some(),
-        "this user may only connect as {allowed:?}. Choose one with --client-id; a device with that \
-         identifier then loses its connection and its queued messages"
+        "this user may only connect as {allowed:?}. Choose one with --client-id; a device with \
+         that ID will lose its connection and queued messages"
     );
     let random = u32::from_le_bytes(crate::random::bytes());
     Ok(format!("{}kubectl-mqtt-{random:08x}", prefix.unwrap_or_default()))

@@ -1,4 +1,4 @@
-//! `logs`: the lines of several processes as one log.
+//! The `logs` command: merges the logs of several processes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::output::{Answer, write_entry};
 use super::session::Session;
 
 const TAIL_DEFAULT: u32 = 100;
-/// The pause before a log is opened again.
+/// Delay before reopening a log.
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<Answer> {
@@ -63,7 +63,7 @@ async fn sources(session: &Session, args: &LogsArgs) -> Result<Vec<LogSource>> {
     Ok(names.into_iter().map(|name| LogSource::of_broker(session, name)).collect())
 }
 
-/// Ends when nobody reads the output any more.
+/// Runs until standard output is closed.
 async fn follow(session: &Session, args: &LogsArgs, mut source: LogSource) -> Result<()> {
     let (name, mut was_open) = (source.name.clone(), true);
     loop {
@@ -93,7 +93,7 @@ fn print(session: &Session, args: &LogsArgs, name: &str, line: &Line) -> Result<
     write_entry(session.is_json, &text, &json)
 }
 
-/// A line for people and for programs. A line in JSON keeps its fields.
+/// Formats a line as text and as JSON. A JSON log line keeps its fields.
 fn entry(name: &str, line: &Line) -> (String, Value) {
     let plain = |_| Map::from_iter([("message".to_owned(), line.text.trim_start().into())]);
     let mut fields: Map<String, Value> = serde_json::from_str(&line.text).unwrap_or_else(plain);

@@ -1,4 +1,4 @@
-//! `publish` and `subscribe`.
+//! The `publish` and `subscribe` commands.
 
 use std::io::Read as _;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn qos(login: &LoginArgs) -> QoS {
     QoS::from_u8(login.qos).unwrap_or(QoS::AtLeastOnce)
 }
 
-/// No rule explains the refusal of an extension.
+/// Suggests `can` only for ACL denials, because it cannot explain an extension's decision.
 fn refused(
     login: &LoginArgs,
     action: &str,
@@ -36,14 +36,14 @@ fn refused(
 ) -> anyhow::Error {
     let hint = match reason {
         ReasonCode::NotAuthorized if !words.starts_with(": extension ") => {
-            format!("{words}; `can {} {action} TOPIC` names the rule", login.user)
+            format!("{words}; `can {} {action} TOPIC` shows the rule", login.user)
         }
         _ => words,
     };
     anyhow!("the broker refused {topic:?} with {}{hint}", named(reason))
 }
 
-/// A Reason String, as the end of a sentence.
+/// Formats a Reason String as a message suffix.
 fn words(reason_string: Option<&str>) -> String {
     reason_string.map(|text| format!(": {}", printable(text))).unwrap_or_default()
 }
@@ -52,7 +52,7 @@ fn unexpected(packet: &Packet<'_>) -> anyhow::Error {
     match packet {
         Packet::Disconnect(end) => {
             let (reason, words) = (named(end.reason_code), words(end.reason_string));
-            anyhow!("the broker ended the connection with {reason}{words}")
+            anyhow!("the broker closed the connection with {reason}{words}")
         }
         _ => Error::unexpected(packet).into(),
     }
@@ -60,13 +60,14 @@ fn unexpected(packet: &Packet<'_>) -> anyhow::Error {
 
 async fn leave(mut link: Link) {
     link.output().extend(request::DISCONNECT);
-    // The work is done, whether or not the broker hears this.
+    // Best effort: the command has already succeeded.
     let _ = timeout(Duration::from_secs(1), link.receive()).await;
 }
 
 pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Answer> {
     let topic = &args.topic;
-    TopicName::parse(topic, LEVELS_MAX).with_context(|| format!("{topic:?} is no valid topic"))?;
+    TopicName::parse(topic, LEVELS_MAX)
+        .with_context(|| format!("{topic:?} is not a valid topic"))?;
     session.progress.say("reading the payload");
     let payload = payload(args)?;
     let mut link = connect(session, &args.login).await?;
@@ -74,20 +75,21 @@ pub(super) async fn publish(session: &Session, args: &PublishArgs) -> Result<Ans
         Message { retain: args.retain, ..Message::new(topic, &payload, qos(&args.login)) };
     request::publish(VERSION, PacketId::MIN, message, link.output())?;
     if message.qos == QoS::AtMostOnce {
-        // Its answer shows that the broker has read the message.
+        // The PINGRESP confirms that the broker has read the message.
         link.output().extend(request::PINGREQ);
     }
     session.progress.say("waiting for the acknowledgement");
     let reason = timeout(ANSWER_WITHIN, acknowledged(&mut link)).await;
-    let (reason, words) = reason
-        .map_err(|_| anyhow!("no acknowledgement came in time; the message may still arrive"))??;
+    let (reason, words) = reason.map_err(|_| {
+        anyhow!("timed out waiting for the acknowledgement; the message may still arrive")
+    })??;
     leave(link).await;
     if reason.is_error() {
         return Err(refused(&args.login, "publish", topic, reason, words));
     }
     let note = match (message.qos, reason) {
         (QoS::AtMostOnce, _) => "; at QoS 0 the broker does not report a denial",
-        (_, ReasonCode::NoMatchingSubscribers) => "; nobody is subscribed",
+        (_, ReasonCode::NoMatchingSubscribers) => "; no matching subscribers",
         _ => "",
     };
     let json = json!({"topic": topic, "bytes": payload.len(), "reason_code": reason.as_u8()});
@@ -108,12 +110,12 @@ pub(super) fn read_file(path: &std::path::Path) -> Result<Vec<u8>> {
         Some("-") => read(&mut std::io::stdin()),
         _ => std::fs::File::open(path).and_then(|mut file| read(&mut file)),
     };
-    let length = length.with_context(|| format!("could not read {}", path.display()))?;
-    ensure!((length as u64) < PAYLOAD_BYTES_MAX, "MQTT carries less than 256 MiB in a message");
+    let length = length.with_context(|| format!("cannot read {}", path.display()))?;
+    ensure!((length as u64) < PAYLOAD_BYTES_MAX, "an MQTT message must be smaller than 256 MiB");
     Ok(payload)
 }
 
-/// Completes the exchange, and returns the broker's verdict on the message with its [`words`].
+/// Completes the QoS handshake, and returns the Reason Code with its [`words`].
 async fn acknowledged(link: &mut Link) -> Result<(ReasonCode, String)> {
     let mut verdict = None;
     loop {
@@ -125,7 +127,7 @@ async fn acknowledged(link: &mut Link) -> Result<(ReasonCode, String)> {
         };
         let ack = match packet {
             Packet::PingResp => return Ok((ReasonCode::Success, words)),
-            // The cluster may subscribe its clients by itself.
+            // The cluster may have automatic subscriptions.
             Packet::Publish(_) => continue,
             packet => Ack::from_packet(&packet).ok_or_else(|| unexpected(&packet))?,
         };
@@ -138,7 +140,7 @@ async fn acknowledged(link: &mut Link) -> Result<(ReasonCode, String)> {
 pub(super) async fn subscribe(session: &Session, args: &SubscribeArgs) -> Result<Answer> {
     for filter in &args.filters {
         TopicFilter::parse(filter, LEVELS_MAX)
-            .with_context(|| format!("{filter:?} is no valid filter"))?;
+            .with_context(|| format!("{filter:?} is not a valid filter"))?;
     }
     let mut link = connect(session, &args.login).await?;
     request::subscribe(VERSION, PacketId::MIN, &args.filters, qos(&args.login), link.output())?;
@@ -149,7 +151,9 @@ pub(super) async fn subscribe(session: &Session, args: &SubscribeArgs) -> Result
     leave(link).await;
     match (ended, args.count) {
         (Ok(ended), _) => ended?,
-        (Err(_), Some(wanted)) => bail!("only {count} of {wanted} messages came in time"),
+        (Err(_), Some(wanted)) => {
+            bail!("received only {count} of {wanted} messages before the timeout")
+        }
         (Err(_), None) => {}
     }
     Ok(Answer::STREAMED)
@@ -164,7 +168,7 @@ async fn listen(
     let (mut ping_at, mut is_silent) = (Instant::now() + PING_EVERY, false);
     while args.count.is_none_or(|wanted| *count < wanted) {
         if Instant::now() >= ping_at {
-            ensure!(!is_silent, "the broker has stopped answering");
+            ensure!(!is_silent, "the broker has stopped responding");
             link.output().extend(request::PINGREQ);
             (ping_at, is_silent) = (Instant::now() + PING_EVERY, true);
         }

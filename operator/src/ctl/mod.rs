@@ -1,8 +1,8 @@
 //! `kubectl mqtt` and `mqtt-operator ctl`: the commands for a running cluster. IO.
 //!
-//! `platform` hides whether objects come from an API server or a state folder, and `brokers` how
-//! the brokers are reached. Each command returns an `Answer`. Diagnoses and redaction are decided
-//! in `operator_core::diagnosis`.
+//! `platform` reads objects from an API server or a state directory, and `brokers` connects to the
+//! brokers. Each command returns an `Answer`. Diagnosis and redaction logic is in
+//! `operator_core::diagnosis`.
 
 mod args;
 mod audit;
@@ -51,15 +51,15 @@ use self::args::{Command, PluginArgs};
 use self::output::{Answer, printable_lines};
 use self::session::Session;
 
-/// The exit status of a command that failed. 1 is the answer "no".
+/// The exit status for errors. 1 means a negative result.
 const FAILED: u8 = 2;
 
-/// The program that the user called.
+/// The binary that was invoked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Program {
     /// `kubectl mqtt`, which talks to Kubernetes by default.
     Plugin,
-    /// `mqtt-operator ctl`, which reads a state folder by default.
+    /// `mqtt-operator ctl`, which reads a state directory by default.
     Operator,
 }
 

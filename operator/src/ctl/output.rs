@@ -1,5 +1,5 @@
-//! Answers as tables or JSON. Clients choose their identifiers, topics and payloads, so no control
-//! character of theirs reaches the terminal.
+//! Command output as tables or JSON. Client IDs, topics and payloads are untrusted, so their
+//! control characters never reach the terminal.
 
 use std::io::{ErrorKind, Write as _};
 
@@ -36,7 +36,7 @@ impl Answer {
     }
 }
 
-/// Writes to standard output. Returns false once a reader such as `head` has gone.
+/// Writes to standard output. Returns false once a reader such as `head` has closed the pipe.
 pub(super) fn write(bytes: &[u8]) -> Result<bool> {
     let mut out = std::io::stdout().lock();
     match out.write_all(bytes).and_then(|()| out.flush()) {
@@ -65,7 +65,7 @@ fn escaped(text: &str, escape: impl Fn(char) -> String) -> String {
     out
 }
 
-/// The text as one harmless line.
+/// Escapes text into a single terminal-safe line.
 pub(super) fn printable(text: &str) -> String {
     escaped(text, |c| c.escape_default().to_string())
 }
@@ -74,12 +74,12 @@ pub(super) fn printable_lines(text: &str) -> String {
     text.lines().map(|line| printable(line) + "\n").collect()
 }
 
-/// JSON allows some control characters in strings. The value stays the same.
+/// Escapes the control characters that JSON allows in strings, preserving the value.
 fn printable_json(json: &str) -> String {
     escaped(json, |c| if c == '\n' { c.into() } else { format!("\\u{:04x}", u32::from(c)) })
 }
 
-/// A value as YAML. It is JSON, which is YAML too, if only an escape keeps a text harmless and the same.
+/// Formats a value as YAML. Falls back to JSON, which is valid YAML, if a string needs escaping.
 pub(super) fn yaml(value: &Value) -> Result<String> {
     let text = serde_saphyr::to_string(value)?;
     Ok(match text.contains(|c| c != '\n' && steers_terminal(c)) {
@@ -88,7 +88,7 @@ pub(super) fn yaml(value: &Value) -> Result<String> {
     })
 }
 
-/// Rows below their heads; nothing if there are no rows.
+/// Formats a table with headers; empty if there are no rows.
 pub(super) fn columns<const N: usize>(
     heads: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,

@@ -1,4 +1,4 @@
-//! Objects and Secrets, from an API server or from a state folder.
+//! Reads objects and Secrets from an API server or a state directory.
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ use super::args;
 use crate::kubernetes::{Stored, data_of};
 use crate::local::StateFolder;
 
-/// Longest wait for an answer of the API server.
+/// Timeout for API server requests.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// Objects in one answer of the API server.
+/// Page size of list requests.
 const PAGE: u32 = 1_000;
 
 /// A kind of object.
@@ -38,12 +38,12 @@ pub(super) fn resource<K: Kind>() -> ApiResource {
 #[derive(Clone)]
 pub(super) enum Platform {
     Kubernetes(Client),
-    /// It has none of Kubernetes' own kinds.
+    /// Local mode, which has no built-in Kubernetes kinds.
     Local(StateFolder),
 }
 
 impl Platform {
-    /// The objects of a kind with these labels, as they are stored. A kind without a CRD has none.
+    /// Lists raw objects by kind and labels. Empty if the CRD is not installed.
     pub(super) async fn values(
         &self,
         kind: &ApiResource,
@@ -79,7 +79,7 @@ impl Platform {
     pub(super) async fn get<K: Kind>(&self, namespace: &str, name: &str) -> Result<Option<K>> {
         let kind = resource::<K>();
         let found = self.value(&kind, namespace, name).await?.map(typed::<K>).transpose()?;
-        // Commands try out the spec of a declared object. Of other kinds they need little but names.
+        // Commands test the spec of declared objects, but need little more than names otherwise.
         if operator_core::kinds::Kind::named(&kind.kind).is_some()
             && let Some(problem) = found.as_ref().and_then(|it| decode::unreadable(it.meta()))
         {
@@ -88,7 +88,7 @@ impl Platform {
         Ok(found)
     }
 
-    /// As [`Self::get`], as it is stored.
+    /// Like [`Self::get`], but returns raw JSON.
     pub(super) async fn value(
         &self,
         kind: &ApiResource,
@@ -113,10 +113,10 @@ impl Platform {
             Self::Local(folder) => folder.secret(namespace, name),
             Self::Kubernetes(_) => self.get::<Secret>(namespace, name).await?.as_ref().map(data_of),
         };
-        found.with_context(|| format!("the operator has not made the Secret {name} yet"))
+        found.with_context(|| format!("the operator has not created the Secret {name} yet"))
     }
 
-    /// The Secrets that the operator makes or reads.
+    /// The Secrets that the operator creates or reads.
     pub(super) async fn secrets(&self, namespace: &str) -> Result<Vec<SecretData>> {
         if let Self::Local(folder) = self {
             return Ok(folder.secrets());
@@ -137,13 +137,13 @@ pub(super) fn dependent(kind: &'static kinds::Kind, object: &Value) -> Result<De
     Dependent::parse(kind, object).with_context(|| unreadable(kind.name()))
 }
 
-/// Whether a command goes on without a kind. A Role may allow none of the declared ones.
+/// Whether a command can continue without this kind. RBAC may deny all declared kinds.
 pub(super) fn is_optional(kind: &kinds::Kind) -> bool {
     operator_core::kinds::Kind::named(kind.name()).is_some()
 }
 
 fn unreadable(kind: &str) -> String {
-    format!("could not read a {kind}; use the plugin of the operator's version")
+    format!("cannot parse a {kind}; use the plugin version that matches the operator")
 }
 
 async fn list(client: &Client, path: String, labels: &str) -> Result<Vec<Value>> {
@@ -172,18 +172,18 @@ async fn read(client: &Client, request: http::Request<Vec<u8>>) -> Result<Option
     .await
 }
 
-/// Gives a call of the API server its time-out, and its failure a sentence.
+/// Applies the timeout to an API server call, and makes its errors readable.
 pub(super) async fn in_time<T>(call: impl Future<Output = kube::Result<T>>) -> Result<T> {
     let answer = tokio::time::timeout(ANSWER_WITHIN, call).await;
-    let silent = |_| anyhow!("the API server gave no answer within {} s", ANSWER_WITHIN.as_secs());
+    let silent = |_| anyhow!("the API server did not respond within {} s", ANSWER_WITHIN.as_secs());
     answer.map_err(silent)?.map_err(|error| match error {
         kube::Error::Api(status) if status.code == 403 => {
             anyhow!(
-                "{} (docs/reference/plugin.md lists the rights that each command needs)",
+                "{} (docs/reference/plugin.md lists the permissions that each command needs)",
                 status.message
             )
         }
         kube::Error::Api(status) => anyhow!("{}", status.message),
-        error => anyhow!("could not ask the API server: {}", crate::error_chain::chain(&error)),
+        error => anyhow!("cannot query the API server: {}", crate::error_chain::chain(&error)),
     })
 }

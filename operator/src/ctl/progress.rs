@@ -1,5 +1,5 @@
-//! Progress on standard error, once a command has taken a second: a spinner on a terminal, and
-//! otherwise a line now and then.
+//! Progress reporting on standard error for commands that take over a second: a spinner on a
+//! terminal, periodic lines otherwise.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::Duration;
@@ -22,7 +22,7 @@ impl Progress {
         let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})");
         let style = style.unwrap_or_else(|_| ProgressStyle::default_spinner());
         let progress = Self(ProgressBar::hidden().with_style(style));
-        progress.say("asking the cluster");
+        progress.say("querying the cluster");
         match std::io::stderr().is_terminal() {
             true => tokio::spawn(progress.clone().spin()),
             false => tokio::spawn(progress.clone().print_lines(write_error)),
@@ -30,12 +30,12 @@ impl Progress {
         progress
     }
 
-    /// Names the current step.
+    /// Sets the progress message.
     pub(super) fn say(&self, step: &str) {
         self.0.set_message(printable(step));
     }
 
-    /// Prints a line that is no part of the answer.
+    /// Prints a note to standard error.
     pub(super) fn note(&self, text: &str) {
         self.0.suspend(|| write_error(&format!("note: {}", printable(text))));
     }
@@ -63,7 +63,7 @@ impl Progress {
 }
 
 pub(super) fn write_error(line: &str) {
-    // Without a standard error, the answer still counts.
+    // A closed standard error must not fail the command.
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 

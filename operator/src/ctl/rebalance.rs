@@ -50,7 +50,7 @@ pub(super) async fn rebalance(session: &Session, args: &RebalanceArgs) -> Result
     }
 }
 
-/// The status of every broker, by ordinal. Clients are moved only while all can take them.
+/// Returns every broker's status, by ordinal. Fails unless all brokers accept clients.
 async fn all_serving(brokers: &Brokers) -> Result<Vec<BrokerStatus>> {
     ensure!(!brokers.all.is_empty(), "no broker has been started yet");
     let statuses = brokers.statuses().await.into_iter().map(|(broker, status)| {
@@ -60,7 +60,10 @@ async fn all_serving(brokers: &Brokers) -> Result<Vec<BrokerStatus>> {
             "broker {name} is too old for this command: upgrade the cluster (spec.version)"
         );
         let why = &status.ready_message;
-        ensure!(status.ready, "{name} takes no clients ({why}): try again when all brokers serve");
+        ensure!(
+            status.ready,
+            "{name} is not accepting clients ({why}): try again when all brokers are ready"
+        );
         Ok(status)
     });
     statuses.collect()

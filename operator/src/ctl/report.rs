@@ -1,4 +1,4 @@
-//! `report`: an archive for a bug report. Every file passes the redactor.
+//! `report`: writes a diagnostic archive for a bug report. Every file is redacted.
 
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -57,18 +57,19 @@ pub(super) async fn report(session: &Session, args: &ReportArgs) -> Result<Answe
     let mut redactor = Redactor::default();
     redactor.learn_spec(&json!(evidence.cluster.spec));
     let secrets = session.platform.secrets(&session.namespace).await;
-    let secrets = gaps.note("a search for the values of Secrets", secrets);
+    let secrets = gaps.note("the scan for Secret values", secrets);
     secrets.iter().flatten().for_each(|secret| redactor.learn(secret));
     let about = json!({"plugin": env!("CARGO_PKG_VERSION"), "time": evidence.now, "gaps": gaps.0});
     files.push(("report.json".into(), format!("{about:#}\n")));
     let file = args.file.clone().unwrap_or_else(|| file_name(&name, "report.tar.gz"));
     let shown = file.display().to_string();
     write(&file, &format!("{name}-report"), &files, &redactor)
-        .with_context(|| format!("could not write {shown} (choose another file with -f)"))?;
+        .with_context(|| format!("cannot write {shown} (choose another file with -f)"))?;
     gaps.tell(session);
     let names: Vec<_> = files.iter().map(|(name, _)| name).collect();
-    let line =
-        format!("wrote {shown}. It has no secrets, but it names users, topics and addresses");
+    let line = format!(
+        "wrote {shown}. It contains no secrets, but includes usernames, topics and addresses"
+    );
     Ok(Answer::done(&line, json!({"file": shown, "entries": names, "gaps": gaps.0})))
 }
 
@@ -133,11 +134,11 @@ impl Report<'_> {
                 self.add(format!("brokers/{}/broker.toml", broker.name), text);
             }
         }
-        // The status has the reason for every broker that is left out here.
+        // The status already explains why any broker is skipped here.
         let Ok(brokers) = Brokers::of(session, &evidence.cluster).await else { return };
         let answering = evidence.brokers.iter().filter(|broker| broker.status().is_some());
         for broker in answering.filter_map(|broker| brokers.named(&broker.name).ok()) {
-            session.progress.say(&format!("asking {}", broker.name));
+            session.progress.say(&format!("querying {}", broker.name));
             for (file, path) in [("cluster", path::CLUSTER), ("shards", path::SHARDS)] {
                 let view = brokers.admin.get::<Value>(broker, path).await.map_err(Into::into);
                 self.add(
@@ -176,7 +177,7 @@ impl Report<'_> {
     }
 }
 
-/// Writes a new file, whole or not at all.
+/// Writes a new file, and leaves no partial file on failure.
 fn write(
     path: &Path,
     folder: &str,

@@ -1,4 +1,4 @@
-//! `revoke`: puts client certificates on the brokers' list, or prints that list.
+//! `revoke`: adds client certificates to the revocation list, or prints the list.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ use super::output::{Answer, columns, or_dash, relative};
 use super::session::Session;
 use crate::pass::revocation::{BATCH, certificates_of, key_in};
 
-/// Longest file of certificates: more than 100,000 of them.
+/// Maximum file size, enough for over 100,000 certificates.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 #[derive(Debug, Args)]
@@ -33,7 +33,7 @@ pub(super) struct RevokeArgs {
     /// Revoke all certificates of this MqttUser. The operator then issues a new one with a new key.
     #[arg(value_name = "USER")]
     user: Option<String>,
-    /// Revoke the certificate with this serial number, whoever issued it. May be repeated.
+    /// Revoke the certificate with this serial number, from any issuer. May be repeated.
     #[arg(long, value_name = "HEX")]
     serial: Vec<Serial>,
     /// Revoke the client certificates in this PEM or DER file. May be repeated.
@@ -66,8 +66,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     let mut keys = vec![None; certificates.len()];
     for file in &args.certificate {
         let read = of_file(file, reason);
-        let (entries, blocks) =
-            read.with_context(|| format!("could not use {}", file.display()))?;
+        let (entries, blocks) = read.with_context(|| format!("cannot use {}", file.display()))?;
         certificates.extend(entries);
         keys.extend(blocks.iter().map(|der| KeyId::of_certificate(der)));
         files.push((file, blocks));
@@ -92,7 +91,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     let own = OwnLeaves::new(&name, identity.get("tls.crt").map_or(&[][..], Vec::as_slice));
     for (file, blocks) in &files {
         if let Some((purpose, holder)) = blocks.iter().find_map(|der| own.find(der)) {
-            bail!("could not use {}: {}", file.display(), instead(purpose, &holder, &name));
+            bail!("cannot use {}: {}", file.display(), instead(purpose, &holder, &name));
         }
     }
     let brokers = Brokers::with(session, &cluster, std::future::ready(Ok(identity))).await?;
@@ -103,7 +102,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     Ok(Answer { is_yes: revoked.enforced, ..Answer::done(&text, json) })
 }
 
-/// What helps against a stolen certificate that no list is checked for.
+/// Advice for a compromised certificate that is not subject to revocation checks.
 fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
     let rotate = |ca: &str| format!("Rotate the {ca} CA (spec.tls.authority.rotation.{ca})");
     let advice = match purpose {
@@ -119,13 +118,13 @@ fn instead(purpose: Purpose, holder: &str, cluster: &str) -> String {
         ),
     };
     format!(
-        "it holds the {purpose} certificate {holder:?}, and the list locks out only MQTT clients. \
-         Nothing was revoked. {advice}"
+        "it contains the {purpose} certificate {holder:?}, but revocation applies only to MQTT \
+         clients. Nothing was revoked. {advice}"
     )
 }
 
-/// `keys` are those of the first certificates, where they are known. The last request waits for the
-/// brokers, which covers those before it.
+/// `keys` belong to the first certificates, where known. Only the last batch waits for enforcement,
+/// which implies the earlier batches.
 async fn send(
     session: &Session,
     brokers: &Brokers,
@@ -150,23 +149,25 @@ async fn send(
 
 fn summary(certificates: &[Revocation], revoked: Revoked, user: Option<&MqttUser>) -> String {
     let mut text = match (certificates, revoked.added) {
-        ([one], 0) => format!("certificate {} was revoked before, or has expired", one.serial),
+        ([one], 0) => format!("certificate {} is already revoked or has expired", one.serial),
         ([one], _) => format!("revoked certificate {}", one.serial),
         (all, added) if added == all.len() => format!("revoked {added} certificates"),
         (all, added) => format!(
-            "revoked {added} of {} certificates; the others were revoked before, or have expired",
+            "revoked {added} of {} certificates; the others are already revoked or have expired",
             all.len()
         ),
     };
     text.push_str(match revoked.enforced {
         true => ". Every broker enforces the list",
-        false => ". A broker has not confirmed it yet: run this again to see when it has",
+        false => ". A broker has not confirmed it yet: rerun this command to check",
     });
     if user.is_some_and(|user| user.given_secret().is_some()) {
-        text.push_str(". It gets no certificate until you store a signing request for a new key");
+        text.push_str(
+            ". No new certificate is issued until you store a signing request for a new key",
+        );
     } else if let Some(user) = user {
         text.push_str(&format!(
-            ". The operator puts a new one into the Secret {}",
+            ". The operator will store a new certificate in the Secret {}",
             user.secret_name()
         ));
     }
@@ -187,14 +188,14 @@ async fn of_user(
     (certificates_of(user, secret, reason), secret.and_then(key_in))
 }
 
-/// The certificates in a file, as entries and as they are. Those of CAs, as in a chain, are passed over.
+/// Reads a file's certificates as revocation entries and as DER. Skips CA certificates.
 fn of_file(file: &Path, reason: Reason) -> Result<(Vec<Revocation>, Vec<CertificateDer<'static>>)> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it is longer than 256 MiB: split it");
+    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "the file exceeds 256 MiB: split it");
     let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(&bytes);
     let blocks: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
-    let mut blocks = blocks.map_err(|_| anyhow!("its PEM text is damaged"))?;
+    let mut blocks = blocks.map_err(|_| anyhow!("invalid PEM"))?;
     if blocks.is_empty() {
         blocks.push(CertificateDer::from(bytes.to_vec()));
     }
@@ -207,7 +208,7 @@ fn of_file(file: &Path, reason: Reason) -> Result<(Vec<Revocation>, Vec<Certific
             Err(problem) => return Err(anyhow!("certificate {number}: {problem}")),
         }
     }
-    ensure!(!found.is_empty(), "it holds only certificates of CAs: give that of a client");
+    ensure!(!found.is_empty(), "it contains only CA certificates: specify a client certificate");
     Ok(found.into_iter().unzip())
 }
 

@@ -15,16 +15,16 @@ use super::brokers::Brokers;
 use super::output::{Answer, columns, facts, relative};
 use super::session::Session;
 
-/// Stands for the role of a certificate that is locked out.
+/// The role displayed for a locked-out certificate.
 const NO_ROLE: &str = "none";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TokenCommand {
     /// Create a token and print it. It can't be shown again.
     Create {
-        /// Its name in lists and in the audit trail.
+        /// The token name, shown in lists and the audit trail.
         name: String,
-        /// The role of its bearer.
+        /// The role that the token grants.
         #[arg(long, value_parser = role())]
         role: AdminRole,
         /// The time until it expires, such as 12h or 365d [default: 90d].
@@ -35,27 +35,27 @@ pub(super) enum TokenCommand {
     List,
     /// Remove a token from all brokers.
     Revoke {
-        /// Its name.
+        /// The token name.
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BindingCommand {
-    /// Limit all certificates with one common name.
+    /// Limit the role of all certificates with a given common name.
     Set {
-        /// The common name. That of a Kubernetes user is k8s:NAME.
+        /// The common name; k8s:NAME for a Kubernetes user.
         name: String,
-        /// Their highest role.
+        /// The maximum role.
         #[arg(long, value_parser = role(), required_unless_present = "lock_out")]
         role: Option<AdminRole>,
-        /// Give them no role at all.
+        /// Deny all access.
         #[arg(long, conflicts_with = "role")]
         lock_out: bool,
     },
     /// List the bindings.
     List,
-    /// Give certificates their own role back.
+    /// Remove a binding, restoring the certificates' original role.
     Remove {
         /// The common name.
         name: String,
@@ -105,7 +105,7 @@ pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Resu
             let line = match lock_out {
                 true => format!("the certificates of {name} are locked out"),
                 false => {
-                    format!("the certificates of {name} have at most the role {}", word(*role))
+                    format!("the certificates of {name} are limited to the role {}", word(*role))
                 }
             };
             let request = CertificateBinding { name: name.clone(), role: *role };
@@ -117,7 +117,7 @@ pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Resu
             Ok(list("bindings", columns(["NAME", "ROLE"], rows), &all))
         }
         BindingCommand::Remove { name } => {
-            let line = format!("the certificates of {name} have their own role again");
+            let line = format!("the certificates of {name} have their original role again");
             change(session, path::BINDINGS_REMOVE, &NameRequest { name: name.clone() }, line).await
         }
     }
@@ -136,7 +136,9 @@ async fn change(
 ) -> Result<Answer> {
     let changed: RoleChanged = ask(session, path, body).await?;
     if !changed.enforced {
-        session.progress.note("a broker has not confirmed the change; it follows as it catches up");
+        session
+            .progress
+            .note("a broker has not confirmed the change; it will apply it when it catches up");
     }
     Ok(Answer::done(&line, json!(changed)))
 }

@@ -1,4 +1,4 @@
-//! The surroundings of a command: its platform, namespace and cluster.
+//! The context of a command: its platform, namespace and cluster.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ pub(super) struct Session {
     pub(super) namespace: String,
     /// The value of `--cluster`.
     pub(super) chosen: Option<String>,
-    /// The program with the flags that lead to this platform.
+    /// The binary name and the flags that select this platform.
     pub(super) program: String,
     pub(super) is_json: bool,
     pub(super) progress: Progress,
@@ -37,7 +37,7 @@ impl Session {
         let (platform, namespace) = match args.state.clone().or(default_state) {
             Some(state) => (Platform::Local(StateFolder::open(&state)?), "default".to_owned()),
             None => {
-                let config = config(args).await.context("could not use the kubeconfig")?;
+                let config = config(args).await.context("cannot load the kubeconfig")?;
                 let namespace = config.default_namespace.clone();
                 (Platform::Kubernetes(config.try_into()?), namespace)
             }
@@ -52,7 +52,7 @@ impl Session {
         })
     }
 
-    /// The beginning of a command that the user can paste.
+    /// The prefix for suggested commands.
     pub(super) fn command(&self) -> String {
         match self.platform {
             Platform::Local(_) if self.namespace == "default" => self.program.clone(),
@@ -77,7 +77,7 @@ impl Session {
         if let (Some(name), Some(chosen)) = (name, &self.chosen) {
             ensure!(
                 name == chosen,
-                "this concerns the cluster {name}, but --cluster says {chosen}"
+                "the command targets cluster {name}, but --cluster is {chosen}"
             );
         }
         let name = name.or(self.chosen.as_deref());
@@ -127,7 +127,10 @@ impl Session {
         let mut users = self.list::<MqttUser>("").await?;
         users.retain(|user| is_ours(user) && user.username() == name);
         let names = users.iter().map(MqttUser::name_any).collect::<Vec<_>>().join(", ");
-        ensure!(users.len() <= 1, "the MqttUsers {names} all have this username: name one of them");
+        ensure!(
+            users.len() <= 1,
+            "the MqttUsers {names} all have this username: specify one of them"
+        );
         Ok(users.pop())
     }
 }

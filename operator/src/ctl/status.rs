@@ -1,4 +1,4 @@
-//! `status`: one screen for a cluster, or one line for each.
+//! The `status` command: one cluster's health, or a one-line summary per cluster.
 
 use anyhow::Result;
 use indicatif::HumanBytes;
@@ -21,7 +21,7 @@ use crate::local::table::span;
 const SYMPTOMS_SHOWN: usize = 4;
 /// Characters of a message in the list of clusters.
 const MESSAGE_SHOWN: usize = 80;
-/// Stands beside the verdict for a user who can't read the operator's Lease.
+/// Shown next to the health state if the user cannot read the operator's Lease.
 const UNCHECKED: &str = "the operator was not checked";
 
 pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answer> {
@@ -38,7 +38,7 @@ pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answe
     Ok(screen(&evidence, &gaps))
 }
 
-/// It asks no broker, so a hundred clusters cost three calls.
+/// Queries no broker, so even a hundred clusters need only three API calls.
 async fn overview(
     session: &Session,
     namespace: Option<&str>,
@@ -128,7 +128,7 @@ pub(super) fn summary(evidence: &Evidence) -> String {
     let wanted = &evidence.cluster.spec.version;
     let version = match status.version {
         Some(version) if version == *wanted => version,
-        version => format!("{} (the spec says {wanted})", or_dash(version)),
+        version => format!("{} (desired: {wanted})", or_dash(version)),
     };
     let rights = status.policy.map(|policy| {
         format!(
@@ -143,11 +143,11 @@ pub(super) fn summary(evidence: &Evidence) -> String {
         ("Version", version),
         ("Feature level", or_dash(evidence.feature_level())),
         ("Quorum", or_dash(evidence.quorum())),
-        ("Rights", or_dash(rights)),
+        ("Policy", or_dash(rights)),
         ("Capacity", or_dash(status.capacity)),
         ("Endpoints", endpoints.join(", ")),
     ];
-    // In the phase Stable a message says why a raised counter has no effect.
+    // In the Stable phase, a message explains why an incremented counter has no effect.
     let rotation = status.authority.filter(|report| !report.message.is_empty());
     lines.extend(rotation.map(|it| ("Rotation", format!("{}: {}", it.phase, it.message))));
     let budget = status.operator_down_budget;
@@ -179,7 +179,7 @@ pub(super) fn broker_table(evidence: &Evidence, brokers: &[BrokerEvidence]) -> S
             .as_ref()
             .and_then(|seen| seen.pod.as_ref()?.spec.as_ref()?.node_name.clone());
         let live = broker.status();
-        // The operator's last report stands in for a broker that could not be asked.
+        // For an unreachable broker, fall back to the operator's last report.
         let mut reports = evidence.cluster.status.iter().flat_map(|status| &status.brokers);
         let said = reports.find(|report| report.name == broker.name);
         let said = said.filter(|_| broker.answer.is_none() && evidence.stopped.is_none());
@@ -205,7 +205,7 @@ pub(super) fn broker_table(evidence: &Evidence, brokers: &[BrokerEvidence]) -> S
         ]
     };
     let heads =
-        ["BROKER", "ROLE", "STATE", "CLIENTS", "VERSION", "RIGHTS", "CERT EXPIRES", "UP", "NODE"];
+        ["BROKER", "ROLE", "STATE", "CLIENTS", "VERSION", "POLICY", "CERT EXPIRES", "UP", "NODE"];
     columns(heads, brokers.iter().map(row))
 }
 

@@ -18,19 +18,19 @@ use super::view::View;
 
 #[derive(Debug, Args)]
 pub(super) struct TraceArgs {
-    /// Every packet of the client with this identifier. It need not be connected.
+    /// Trace all packets of this client ID. The client need not be connected.
     #[arg(short = 'i', long, value_name = "ID", required_unless_present = "topic")]
     client: Option<String>,
-    /// The publishes, deliveries and drops of the topics that this filter matches.
+    /// Trace publishes, deliveries and drops on topics that match this filter.
     #[arg(short, long, value_name = "FILTER", conflicts_with = "client")]
     topic: Option<String>,
-    /// Show payloads. This needs the role operator, and is audited.
+    /// Show payloads. Requires the operator role, and is audited.
     #[arg(long)]
     payloads: bool,
-    /// End after so many events.
+    /// Exit after this many events.
     #[arg(short = 'C', long, value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// End after this time, such as 30s. It is an error if --count is not reached.
+    /// Exit after this time, such as 30s. Fails if --count is not reached.
     #[arg(long, value_name = "TIME", value_parser = crate::args::duration)]
     timeout: Option<Duration>,
 }
@@ -57,13 +57,15 @@ pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<Answer>
     });
     match (timeout(args.timeout.unwrap_or(Duration::MAX), followed).await, args.count) {
         (Ok(followed), _) => followed?,
-        (Err(_), Some(wanted)) => bail!("only {count} of {wanted} events came in time"),
+        (Err(_), Some(wanted)) => {
+            bail!("received only {count} of {wanted} events before the timeout")
+        }
         (Err(_), None) => {}
     }
     Ok(Answer::STREAMED)
 }
 
-/// An event in words. It still holds the device's own characters.
+/// Formats an event. Client-supplied text is not yet escaped.
 fn line(event: &TraceEvent) -> String {
     let TraceEvent { broker, packet, why, .. } = event;
     let at = i64::try_from(event.at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
@@ -87,7 +89,7 @@ fn line(event: &TraceEvent) -> String {
     format!("{at} {broker} {} {way} {packet}{parts}", or_dash(event.client_id.as_ref()))
 }
 
-/// As text, or with escapes if it is none.
+/// Formats a payload as text, escaping binary data.
 pub(super) fn payload(payload: &Payload) -> String {
     let bytes = STANDARD.decode(&payload.base64).unwrap_or_default();
     let cut = if payload.bytes > bytes.len() as u64 { "…" } else { "" };

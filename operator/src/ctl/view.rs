@@ -15,15 +15,15 @@ pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
 /// One kind of view.
 pub(super) struct View<F> {
     pub(super) path: &'static str,
-    /// The note once it runs, such as `tracing`.
+    /// The note printed when the view starts, such as `tracing`.
     pub(super) doing: String,
     /// The name of its entries, such as `events`.
     pub(super) entries: &'static str,
-    /// Makes a poll of the view's identifier and the last cursor.
+    /// Builds a poll request from the view ID and the last cursor.
     pub(super) request: F,
 }
 
-/// What the pages of all views have.
+/// The page fields common to all views.
 #[derive(Deserialize)]
 struct Page<E> {
     #[serde(alias = "events", alias = "messages")]
@@ -34,7 +34,7 @@ struct Page<E> {
 }
 
 impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
-    /// Gives each entry to `take`, until that answers false.
+    /// Passes each entry to `take` until it returns false.
     pub(super) async fn follow<E: DeserializeOwned>(
         &self,
         session: &Session,
@@ -70,7 +70,7 @@ impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
                         silent.iter().map(|it| format!(", without {} ({})", it.broker, it.reason));
                     tell(format!("{}{}", self.doing, silent.collect::<String>()));
                     if let (dropped @ 1.., entries) = (page.dropped, self.entries) {
-                        let note = format!("{dropped} {entries} came too fast to be shown");
+                        let note = format!("{dropped} {entries} arrived too fast to be shown");
                         session.progress.note(&note);
                     }
                     for entry in page.entries {
@@ -90,7 +90,7 @@ impl<R: Serialize, F: Fn(String, Option<String>) -> R> View<F> {
     }
 }
 
-/// The inner error is a failure that may pass, in words.
+/// The inner error describes a transient failure.
 pub(super) async fn poll<T: DeserializeOwned>(
     brokers: &Lasting,
     path: &str,
@@ -101,7 +101,8 @@ pub(super) async fn poll<T: DeserializeOwned>(
         Ok(answer) => answer,
         Err(error) => return Ok(Err(format!("{error:#}"))),
     };
-    let unreadable = "the broker's answer can't be read: use the plugin of the cluster's version";
+    let unreadable =
+        "cannot parse the broker's response: use the plugin version that matches the cluster";
     if answer.status().is_success() {
         return serde_json::from_slice(answer.body()).map(Ok).context(unreadable);
     }

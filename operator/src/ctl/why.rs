@@ -1,4 +1,4 @@
-//! `why`: the reasons why one object is not ready.
+//! The `why` command: explains why an object is not ready.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use broker_admin_api::{AccessRequest, LoginDiagnosis};
@@ -104,7 +104,10 @@ fn answer(why: &Why<'_>, details: String) -> Answer {
         [one.type_, one.status, one.reason, changed, one.message]
     });
     let text = sections([
-        format!("{object} waits{}\n", if *waits { ", because:" } else { " for nothing" }),
+        format!(
+            "{object} is {}\n",
+            if *waits { "waiting because:" } else { "not waiting for anything" }
+        ),
         numbered(symptoms.iter()),
         columns(["CONDITION", "STATUS", "REASON", "CHANGED", "MESSAGE"], rows),
         details,
@@ -122,7 +125,7 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
         kinds.retain(|(_, words)| {
             words.iter().any(|own| *own == word || own == word.trim_end_matches('s'))
         });
-        ensure!(!kinds.is_empty(), "there is no kind {kind:?}: use {}", kind_words("or"));
+        ensure!(!kinds.is_empty(), "unknown kind {kind:?}: use {}", kind_words("or"));
         name = rest;
     }
     let (mut found, mut names) = (Vec::new(), Vec::new());
@@ -138,7 +141,7 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
             names.push(format!("{}/{name}", words[0]));
         }
     }
-    // Logs and `clients` show usernames. The name of an object comes first.
+    // Also accept usernames, which logs and `clients` show. Object names take precedence.
     if found.is_empty() && kinds.iter().any(|(_, words)| words[0] == "user") {
         found.extend(match session.user(name).await? {
             Some(user) => {
@@ -148,12 +151,12 @@ async fn resolve(session: &Session, text: &str) -> Result<Object> {
         });
     }
     if found.len() > 1 {
-        bail!("several objects have this name: say {}", names.join(" or "));
+        bail!("several objects have this name: specify {}", names.join(" or "));
     }
     found.pop().with_context(|| format!("namespace {} has no {text:?}", session.namespace))
 }
 
-/// The user with this name at one of the cluster's sources of identity.
+/// Looks up an external user at the cluster's identity providers.
 async fn outside_user(session: &Session, name: &str) -> Result<Option<Object>> {
     let cluster = session.cluster(None).await.ok();
     let Some(cluster) = cluster.filter(|one| !one.spec.authentication.is_empty()) else {

@@ -1,4 +1,4 @@
-//! How a connection to a server is opened.
+//! The transport abstraction that opens connections to servers.
 
 use std::io;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub trait Dial: Send + Sync + std::fmt::Debug {
     /// Connects to the port of `server`. The caller sets the time-out.
     fn dial<'a>(&'a self, server: &'a Endpoint) -> BoxFuture<'a, io::Result<Box<dyn Wire>>>;
 
-    /// The time that is added to every time-out, because the connection is not direct.
+    /// Extra time added to every timeout for an indirect connection.
     fn detour(&self) -> Duration {
         Duration::ZERO
     }

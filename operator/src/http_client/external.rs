@@ -92,7 +92,7 @@ fn tls_config(ca: Option<&[u8]>) -> Result<ClientConfig, String> {
             let mut anchors = rustls_native_certs::load_native_certs().certs;
             anchors.retain(is_anchor);
             if anchors.is_empty() {
-                return Err("this system trusts no CA: add ca.crt to the Secret".to_owned());
+                return Err("no system CAs found: add ca.crt to the Secret".to_owned());
             }
             Trust::strict(&anchors).map_err(|fault| fault.to_string())?
         }

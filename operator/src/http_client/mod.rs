@@ -101,7 +101,7 @@ impl HttpClient {
 
     async fn in_time<T>(&self, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         tokio::time::timeout(self.timeout, step).await.map_err(|_| {
-            let message = format!("no answer within {} s", self.timeout.as_secs());
+            let message = format!("no response within {} s", self.timeout.as_secs());
             io::Error::new(io::ErrorKind::TimedOut, message)
         })?
     }

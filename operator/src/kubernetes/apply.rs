@@ -1,9 +1,8 @@
-//! Server-side apply that writes only what differs from what the cache shows. IO.
+//! Server-side apply that skips objects that already match the cache. IO.
 //!
-//! An object that was applied carries the digest of what was built. It is written again when that
-//! digest changes (this operator wants something else) or when a built field is not in the live
-//! object any more (somebody changed it); otherwise nothing is sent, so a restarted operator
-//! writes nothing.
+//! Each applied object is annotated with the digest of its desired state. It is written again only
+//! if that digest changes or a desired field has drifted in the live object, so a restarted
+//! operator writes nothing.
 
 use data_encoding::HEXLOWER;
 use kube::ResourceExt;
@@ -19,23 +18,23 @@ use std::collections::HashMap;
 use super::error::{Error, kubernetes};
 use super::scope::Scope;
 
-/// The annotation with the digest of what was applied.
+/// The annotation with the digest of the applied object.
 pub const APPLIED_ANNOTATION: &str = "mqtt.dunlin.io/applied";
 
-/// How many objects are remembered that applying does not change. When there are more, each is applied once again.
+/// Maximum number of remembered no-op applies. On overflow, each object is applied once more.
 const UNCHANGEABLE_MAX: usize = 10_000;
 
-/// What came of applying an object.
+/// The result of applying an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Applied {
-    /// It is there already as it was built.
+    /// The live object already matches.
     Unchanged,
-    /// It was made or changed.
+    /// The object was created or updated.
     Written,
 }
 
-/// Applies an object unless the live one, as the cache shows it, is as it was built. Without a live
-/// one the API server is asked for it first.
+/// Applies an object unless the cached live object already matches. On a cache miss, it first reads
+/// the object from the API server.
 ///
 /// # Errors
 /// [`Error::NameTaken`] when the live object is owned by something else, [`Error::Kubernetes`].
@@ -49,8 +48,8 @@ pub(crate) async fn apply<K: Namespaced>(
     let mut body = serde_json::to_value(built).unwrap_or_default();
     let digest = digest(&body);
     body["metadata"]["annotations"][APPLIED_ANNOTATION] = digest.into();
-    // One that is not in the cache may still be there: somebody else's lacks the label by which
-    // objects are cached, and a forced apply would take it over.
+    // An uncached object may still exist: one with another owner lacks the cache's label, and a
+    // forced apply would take it over.
     let unseen = match live {
         Some(_) => None,
         None => scope
@@ -76,7 +75,7 @@ pub(crate) async fn apply<K: Namespaced>(
         tracing::debug!(namespace, name, difference, "applying");
         let after = write::<K>(scope, &namespace, &name, &body).await?;
         if live::compared(&after, &body) == before {
-            tracing::debug!(namespace, name, difference, "applying it changes nothing");
+            tracing::debug!(namespace, name, difference, "applying the object has no effect");
             scope.unchangeable.note(uid, &before, &body);
             return Ok(Applied::Unchanged);
         }
@@ -86,7 +85,7 @@ pub(crate) async fn apply<K: Namespaced>(
     Ok(Applied::Written)
 }
 
-/// Applies an object and returns what became of it.
+/// Applies an object and returns the result.
 async fn write<K: Namespaced>(
     scope: &Scope,
     namespace: &str,
@@ -101,11 +100,11 @@ async fn write<K: Namespaced>(
     Ok(serde_json::to_value(written).unwrap_or_default())
 }
 
-/// Objects that differ from what was built and stay so when they are applied: the API server has a form of its own for a value, or
-/// somebody else added to a list. Applying them again and again would help nobody.
+/// Objects that still differ from the desired state after an apply, because the API server
+/// normalises a value or another manager added to a list. They are not reapplied.
 #[derive(Debug, Default)]
 pub(crate) struct Unchangeable {
-    /// By uid, the digest of what was found and what was built.
+    /// The digest of the live and desired objects, by UID.
     known: Mutex<HashMap<String, String>>,
 }
 
@@ -124,7 +123,7 @@ impl Unchangeable {
     }
 }
 
-/// Deletes an object that was seen; one that is gone or was replaced meanwhile is no error.
+/// Deletes an observed object. Succeeds if it has since been deleted or replaced.
 ///
 /// # Errors
 /// [`Error::Kubernetes`].
@@ -171,8 +170,8 @@ pub(super) fn digest(body: &Value) -> String {
     HEXLOWER.encode(&digest.as_ref()[..16])
 }
 
-/// Makes sure that the object with this uid controls a live one, before anything in it is believed:
-/// whoever may create an object of a name that is needed must not gain anything by it.
+/// Checks that the object with this UID controls `live`, before its content is trusted. Otherwise
+/// anyone who may create an object of that name could inject data.
 ///
 /// # Errors
 /// [`Error::NameTaken`] when something else, or nothing, controls it.
@@ -184,12 +183,12 @@ pub(crate) fn ensure_controlled_by<K: Namespaced>(live: &K, uid: &str) -> Result
     Err(Error::NameTaken { kind: K::kind(&()).into_owned(), namespace, name })
 }
 
-/// Whether the live object has the owner that the built one shall have.
+/// Whether the live object has the desired object's owner.
 fn is_ours<K: Namespaced>(built: &K, live: &K) -> bool {
     controller(built).is_none_or(|wanted| controller(live) == Some(wanted))
 }
 
-/// The uid of what controls an object.
+/// The UID of an object's controller.
 fn controller<K: Namespaced>(object: &K) -> Option<&str> {
     let owners = object.owner_references();
     owners.iter().find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.as_str())

@@ -1,5 +1,4 @@
-//! How long to wait after failures of one object: twice as long each time, with jitter. IO: random
-//! numbers.
+//! Per-object exponential backoff with jitter. IO: random numbers.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,20 +11,19 @@ use crate::random;
 const FIRST: Duration = Duration::from_millis(500);
 const LONGEST: Duration = Duration::from_mins(2);
 
-/// Failures in a row, by object.
+/// Consecutive failures per object.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failures: Mutex<HashMap<String, u32>>,
 }
 
 impl Backoff {
-    /// Notes a failure and says how long to wait.
+    /// Records a failure and returns the delay.
     pub(crate) fn next(&self, object: &str) -> Duration {
         self.next_within(object, LONGEST)
     }
 
-    /// As [`Backoff::next`], for what must not wait for longer than `longest`, give or take the
-    /// jitter.
+    /// Like [`Backoff::next`], capped at `longest` before jitter.
     pub(crate) fn next_within(&self, object: &str, longest: Duration) -> Duration {
         let mut failures = self.failures.lock();
         let count = failures.entry(object.to_owned()).or_default();
@@ -33,12 +31,12 @@ impl Backoff {
         jittered(delay(FIRST, longest, earlier), 0.25, random::fraction())
     }
 
-    /// How many failures in a row are noted.
+    /// The number of consecutive failures.
     pub(crate) fn failures(&self, object: &str) -> u32 {
         self.failures.lock().get(object).copied().unwrap_or(0)
     }
 
-    /// Notes a success.
+    /// Resets the failure count.
     pub(crate) fn succeeded(&self, object: &str) {
         self.failures.lock().remove(object);
     }

@@ -1,4 +1,4 @@
-//! Caches: one watch for each kind, without what nobody here reads. IO.
+//! Object caches: one watch per kind, with unused fields pruned. IO.
 
 use std::hash::Hash;
 
@@ -15,9 +15,10 @@ use super::watch::watch;
 
 /// The annotation that kubectl writes, as large as the object itself.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// How many objects a list asks for at a time.
+/// The page size of list requests.
 const PAGE: u32 = 500;
-/// How long a watch lasts before the next one goes on from there, in seconds. One that went silent is given up 5 s later.
+/// The watch timeout in seconds, after which the watch is resumed. A stalled watch is abandoned 5 s
+/// later.
 const WATCH_SECONDS: u32 = 54;
 
 /// The settings of every watch.
@@ -37,13 +38,13 @@ impl Watches {
         Self { kube_client, namespace, tasks: JoinSet::new() }
     }
 
-    /// The tasks that keep the caches; dropping them ends the watches.
+    /// The tasks that update the caches. Dropping them stops the watches.
     pub(super) fn into_tasks(self) -> JoinSet<()> {
         self.tasks
     }
 
-    /// Caches the objects that a label selector selects, and calls `on_event` with each one that
-    /// appears, changes or goes, after the cache shows it.
+    /// Caches the objects that match a label selector. Calls `on_event` for each creation, update
+    /// or deletion, after updating the cache.
     pub(super) fn cache<K, F>(&mut self, labels: Option<&str>, on_event: F) -> Store<K>
     where
         K: Namespaced,
@@ -52,7 +53,7 @@ impl Watches {
         self.cache_as(labels, K::clone, on_event)
     }
 
-    /// As [`Watches::cache`], keeping what `keep` makes of each object.
+    /// Like [`Watches::cache`], but stores the result of `keep` for each object.
     pub(super) fn cache_as<K, P, F>(
         &mut self,
         labels: Option<&str>,
@@ -83,14 +84,14 @@ impl Watches {
                         notify(&event, &on_event);
                     }
                     Err(error) if is_crd_missing::<K>(&error) && is_optional(&kind) => {
-                        tracing::info!(kind, "this kind is off until the CRDs are upgraded");
+                        tracing::info!(kind, "this kind is disabled until the CRDs are upgraded");
                     }
                     Err(error) if is_crd_missing::<K>(&error) => {
                         tracing::warn!(kind, "{CRDS_MISSING}");
                     }
                     Err(error) => {
                         let error = watch_told(&error);
-                        tracing::warn!(kind, error, "a watch broke and is begun again");
+                        tracing::warn!(kind, error, "watch failed; retrying");
                     }
                 }
             }
@@ -109,7 +110,7 @@ fn is_declared(kind: &str) -> bool {
     operator_core::kinds::Kind::named(kind).is_some()
 }
 
-/// An event with what is kept of its object.
+/// Maps an event's object through `keep`.
 fn kept<K, P>(event: &Event<K>, keep: &mut impl FnMut(&K) -> P) -> Event<P> {
     match event {
         Event::Apply(object) => Event::Apply(keep(object)),
@@ -120,19 +121,19 @@ fn kept<K, P>(event: &Event<K>, keep: &mut impl FnMut(&K) -> P) -> Event<P> {
     }
 }
 
-/// What happened to an object.
+/// A change to a cached object.
 pub(super) enum Change<'a, K> {
-    /// It is there, new or changed.
+    /// The object was created or updated.
     Seen(&'a K),
-    /// It is gone.
+    /// The object was deleted.
     Gone(&'a K),
-    /// All objects were listed anew: any of those known before may be gone.
+    /// All objects were relisted, so any known object may have been deleted.
     Relisted,
     /// The list or the watch of a declared kind has failed, and is tried again.
     Failed,
 }
 
-/// Tells a callback what an event means.
+/// Translates a watch event for a callback.
 fn notify<K>(event: &Event<K>, on_event: &impl Fn(&Change<'_, K>)) {
     match event {
         Event::Apply(object) | Event::InitApply(object) => on_event(&Change::Seen(object)),
@@ -142,7 +143,7 @@ fn notify<K>(event: &Event<K>, on_event: &impl Fn(&Change<'_, K>)) {
     }
 }
 
-/// Drops what nobody here reads; it is most of what an object weighs.
+/// Removes unused fields, which account for most of an object's size.
 fn prune<K: Namespaced>(object: &mut K) {
     if K::group(&()) == operator_api::GROUP {
         Editor::condense(object.meta_mut());
@@ -152,7 +153,7 @@ fn prune<K: Namespaced>(object: &mut K) {
     object.annotations_mut().remove(LAST_APPLIED);
 }
 
-/// Remembers what of an object matters, so that a change of its status is no change.
+/// Tracks the relevant parts of each object, to filter out status-only changes.
 pub(super) struct Seen<K> {
     known: parking_lot::Mutex<std::collections::HashMap<String, u64>>,
     _kind: std::marker::PhantomData<fn(K)>,
@@ -163,7 +164,7 @@ impl<K: Resource<DynamicType = ()>> Seen<K> {
         Self { known: parking_lot::Mutex::default(), _kind: std::marker::PhantomData }
     }
 
-    /// Whether a change is one of more than the status.
+    /// Whether a change affects more than the status.
     pub(super) fn is_news(&self, change: &Change<'_, K>) -> bool {
         use std::hash::{DefaultHasher, Hasher as _};
         let mut known = self.known.lock();

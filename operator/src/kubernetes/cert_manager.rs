@@ -1,6 +1,6 @@
-//! The kinds of cert-manager. IO.
+//! Access to cert-manager resources. IO.
 //!
-//! They are read when needed and never watched, so a cluster without `issuerRef` costs no call.
+//! They are read on demand and never watched, so a cluster without `issuerRef` causes no requests.
 
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, CustomResource};
@@ -18,14 +18,14 @@ use super::scope::Scope;
 #[kube(namespaced, schema = "disabled", status = "Value")]
 pub(super) struct CertificateSpec(pub(super) Value);
 
-/// The same of a CertificateRequest.
+/// The spec of a CertificateRequest, which is compared but never read.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug)]
 #[kube(group = "cert-manager.io", version = "v1", kind = "CertificateRequest")]
 #[kube(namespaced, schema = "disabled", status = "Value")]
 pub(super) struct CertificateRequestSpec(pub(super) Value);
 
-/// An issuer as JSON, or `null` if there is none. `None` if that can't be told: it is an external one, or the operator
-/// may not read it.
+/// An issuer as JSON, or `null` if it does not exist. `None` if that is unknown: the issuer is
+/// external, or the operator may not read it.
 pub(super) async fn issuer(scope: &Scope, namespace: &str, issuer: &IssuerRef) -> Option<Value> {
     let kind = ApiResource::from_gvk(&GroupVersionKind::gvk(IssuerRef::GROUP, "v1", issuer.kind()));
     let client = scope.kube_client.clone();
@@ -38,7 +38,7 @@ pub(super) async fn issuer(scope: &Scope, namespace: &str, issuer: &IssuerRef) -
     Some(api.get_opt(&issuer.name).await.ok()?.map_or(Value::Null, |issuer| issuer.data))
 }
 
-/// A failed call in words, with what to do.
+/// Formats a failed request, with the remedy.
 pub(super) fn told(error: &Error) -> String {
     let code = match error {
         Error::Kubernetes { source, .. } => match &**source {

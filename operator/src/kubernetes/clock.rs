@@ -1,29 +1,29 @@
-//! The time of day, as the controllers see it. IO.
+//! The controllers' injectable wall clock. IO.
 
 use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
-/// The one source of dates for all controllers, so that a test can let years pass. Pauses and
-/// timeouts follow the runtime's timer instead.
+/// The wall clock of all controllers, which tests can advance by years. Delays and timeouts use the
+/// runtime's timer instead.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> Timestamp + Send + Sync>);
 
 impl Clock {
-    /// The clock of this machine.
+    /// The system clock.
     #[must_use]
     pub fn system() -> Self {
         Self::new(Timestamp::now)
     }
 
-    /// A clock that asks `now`.
+    /// A clock backed by `now`.
     #[must_use]
     pub fn new(now: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
         Self(Arc::new(now))
     }
 
-    /// The present moment.
+    /// The current time.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         (self.0)()

@@ -1,7 +1,8 @@
-//! Clients of the API server that a silent connection doesn't hold up. IO.
+//! API server clients that tolerate stalled connections. IO.
 //!
-//! A connection can go silent, neither closed nor answered, as when one of several API servers dies without a word. So a request
-//! has a time-out, a connection that lies idle is given up soon, and watches and the Lease never begin on one that lay idle.
+//! A connection can stall without closing, for example when one of several API servers crashes. So
+//! requests have a timeout, idle connections are closed early, and watches and Lease requests never
+//! reuse an idle connection.
 
 use std::time::Duration;
 
@@ -12,12 +13,13 @@ use kube::client::Body;
 use kube::{Client, Config};
 use tower::{BoxError, service_fn};
 
-/// How long a request may take that is no watch, and a watch until it begins: less than a leader may be without its Lease.
+/// The timeout for a request, or for a watch to start. It is shorter than the Lease renewal
+/// deadline.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
-/// The API server did not answer, or only asked to wait.
+/// The API server did not respond, or only asked the client to retry later.
 #[derive(Debug, thiserror::Error)]
-#[error("the API server gave no answer within {} s", ANSWER_WITHIN.as_secs())]
+#[error("the API server did not respond within {} s", ANSWER_WITHIN.as_secs())]
 struct NoAnswer;
 
 /// The operator's clients of the API server.
@@ -29,13 +31,13 @@ pub struct Clients {
     pub lease: Client,
 }
 
-/// Makes the clients of `mqtt-operator run`.
+/// Creates the clients for `mqtt-operator run`.
 ///
 /// # Errors
 /// The configuration can't be used.
 pub fn clients(config: &Config) -> Result<Clients, kube::Error> {
     let mut requests = config.clone();
-    // An idle connection is read from as well, so this is also how long one may lie idle.
+    // Idle connections are read too, so this is also the idle timeout.
     requests.read_timeout = Some(ANSWER_WITHIN);
     requests.reset_reader_on_write = true;
     let mut anew = config.clone();
@@ -46,7 +48,7 @@ pub fn clients(config: &Config) -> Result<Clients, kube::Error> {
     Ok(Clients { work, lease: Client::try_from(lease)? })
 }
 
-/// A client that sends watches by one client and everything else by another, and waits for neither for ever.
+/// Routes watches and other requests to separate clients, and applies a timeout to both.
 fn in_time(requests: Client, watches: Client) -> Client {
     let namespace = requests.default_namespace().to_owned();
     let service = service_fn(move |request: Request<Body>| {
@@ -115,7 +117,7 @@ mod tests {
             let listed = timeout(grace() * 9, api.list(&ListParams::default())).await;
             let error = listed.expect("an end").unwrap_err();
             assert!(started.elapsed() < grace());
-            assert!(error.to_string().contains("gave no answer within 8 s"), "{error}");
+            assert!(error.to_string().contains("did not respond within 8 s"), "{error}");
         }
     }
 

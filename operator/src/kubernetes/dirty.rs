@@ -1,4 +1,4 @@
-//! Clusters that something happened to: a set, so that a storm of changes costs one pass. IO.
+//! The set of clusters that need a reconcile, which coalesces bursts of changes. IO.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use tokio::sync::Notify;
 
 use super::scope::ClusterKey;
 
-/// Clusters that something happened to; clones share one set. Its size is bounded by the number of
-/// clusters that objects name.
+/// Clusters that need a reconcile. Clones share one set, which is bounded by the number of
+/// referenced clusters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DirtySet {
     keys: Arc<Mutex<BTreeSet<ClusterKey>>>,
@@ -19,13 +19,13 @@ pub(crate) struct DirtySet {
 }
 
 impl DirtySet {
-    /// Something happened to a cluster.
+    /// Marks a cluster as changed.
     pub(crate) fn mark(&self, key: ClusterKey) {
         self.keys.lock().insert(key);
         self.notify.notify_one();
     }
 
-    /// Waits for a cluster that something happened to, and takes it out. One reader at a time.
+    /// Waits for a changed cluster and removes it from the set. One reader at a time.
     pub(crate) async fn next(&self) -> ClusterKey {
         loop {
             let first = self.keys.lock().pop_first();
@@ -36,8 +36,8 @@ impl DirtySet {
         }
     }
 
-    /// The clusters as a stream without end. After the first one, `pause` passes before those that
-    /// came meanwhile follow: a storm of changes neither causes as many passes nor holds them back.
+    /// An endless stream of changed clusters. After the first, changes are batched for `pause`, so
+    /// a burst neither causes one reconcile each nor postpones them indefinitely.
     pub(crate) fn into_stream(
         self,
         pause: Duration,

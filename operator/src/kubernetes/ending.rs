@@ -1,8 +1,8 @@
-//! The end of a watched namespace: its users are let go while the operator still may. IO.
+//! Removes MqttUser finalizers when a watched namespace is deleted. IO.
 //!
-//! Kubernetes empties a namespace 5 s after it was deleted, in no order. Where the operator has its rights by a RoleBinding in that
-//! namespace, those go with it, often before the users that wait for the operator's finalizer to be taken off: the namespace
-//! would hang in Terminating. All that the finalizer is for, the brokers and what they know of users, goes with the namespace too.
+//! Kubernetes empties a namespace 5 s after its deletion, in no particular order. If the operator's
+//! RoleBinding is deleted before it has removed its finalizers, the namespace hangs in Terminating.
+//! Removing them early is safe: the brokers and their user records are deleted with the namespace.
 
 use std::time::Duration;
 
@@ -18,23 +18,23 @@ use super::Stored;
 use super::error::told;
 use super::rights::FINALIZER;
 
-/// How often a namespace is looked at: often enough for the 5 s.
+/// The namespace poll interval, well within the 5 s.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The same where that is not allowed, as with a Role of an older chart.
+/// The poll interval if access is forbidden, as with the Role of an older chart.
 const REFUSED_EVERY: Duration = Duration::from_mins(1);
-/// How many users are let go at the same time.
+/// The number of concurrent finalizer removals.
 const WRITES_AT_ONCE: usize = 32;
 /// How many users are read at a time.
 const PAGE: u32 = 500;
 
-/// What is known of a namespace.
+/// The observed state of a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     There,
     Ending,
-    /// It is gone, or the operator may not look at it.
+    /// It does not exist, or the operator may not read it.
     Hidden,
-    /// The API server did not say.
+    /// The request failed.
     Unknown,
 }
 
@@ -50,15 +50,19 @@ pub(super) async fn begins(client: &Client, namespace: &str) {
     }
 }
 
-/// Lets the users of a namespace go, and waits until there is a namespace of this name again.
+/// Removes the users' finalizers, then waits until the namespace is recreated.
 pub(super) async fn see_off(client: &Client, namespace: &str) {
-    tracing::info!(namespace, "the namespace was deleted: its users are let go");
+    tracing::info!(namespace, "the namespace was deleted: removing the finalizers of its users");
     loop {
         match look(client, namespace).await {
             State::There => return,
             State::Ending => {
                 if let Err(error) = let_users_go(client, namespace).await {
-                    tracing::warn!(namespace, error = told(&error), "users were not let go");
+                    tracing::warn!(
+                        namespace,
+                        error = told(&error),
+                        "cannot remove the users' finalizers"
+                    );
                 }
             }
             State::Hidden | State::Unknown => {}
@@ -76,7 +80,7 @@ async fn look(client: &Client, namespace: &str) -> State {
     }
 }
 
-/// Takes the finalizer off every user of a namespace.
+/// Removes the finalizer from every user in a namespace.
 async fn let_users_go(client: &Client, namespace: &str) -> Result<(), kube::Error> {
     let users = Stored::api::<MqttUser>(client, Some(namespace));
     let mut page = ListParams::default().limit(PAGE);
@@ -99,12 +103,12 @@ async fn let_go(users: &Api<Stored>, user: Stored) {
     if others.len() == user.finalizers().len() {
         return;
     }
-    // With the version that was seen: a list that somebody else changed meanwhile is not undone.
+    // The observed resourceVersion prevents overwriting a concurrent change.
     let version = user.resource_version();
     let patch = json!({"metadata": {"finalizers": others, "resourceVersion": version}});
     let (name, params) = (user.name_any(), PatchParams::default());
     if let Err(error) = users.patch(&name, &params, &Patch::Merge(&patch)).await {
-        // It is tried again at the next look.
-        tracing::debug!(name, error = told(&error), "a user was not let go");
+        // Retried at the next poll.
+        tracing::debug!(name, error = told(&error), "cannot remove a user's finalizer");
     }
 }

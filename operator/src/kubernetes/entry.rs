@@ -1,4 +1,4 @@
-//! `mqtt-operator run`: client, signals, health, and the platform. IO.
+//! The entry point of `mqtt-operator run`: sets up clients, signals and health endpoints. IO.
 
 use anyhow::Context as _;
 use kube::Config;
@@ -12,30 +12,30 @@ use crate::args::RunArgs;
 use crate::health::{self, Readiness};
 use crate::metrics::Metrics;
 
-/// Where a pod finds the names that its resolver tries.
+/// The file with a pod's DNS search domains.
 const RESOLVER: &str = "/etc/resolv.conf";
-/// How many threads the operator uses: compiling a large policy must not hold renewals back.
+/// Runtime threads. Compiling a large policy must not delay renewals.
 const THREADS: usize = 2;
 
-/// Does what `mqtt-operator run` says, until SIGTERM or SIGINT.
+/// Runs `mqtt-operator run` until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// In words: Kubernetes can't be reached, an address can't be bound, or the Lease was lost.
+/// Kubernetes is unreachable, an address cannot be bound, or the Lease was lost.
 pub fn main(args: &RunArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(THREADS)
         .enable_all()
         .build()
-        .context("start the runtime")?;
+        .context("cannot start the runtime")?;
     runtime.block_on(serve(args))
 }
 
 async fn serve(args: &RunArgs) -> anyhow::Result<()> {
     let config = Config::infer().await.context(
-        "find Kubernetes: run inside a cluster, set KUBECONFIG, or use `mqtt-operator local up`",
+        "cannot find Kubernetes: run inside a cluster, set KUBECONFIG, or use `mqtt-operator local up`",
     )?;
-    let clients = clients(&config).context("make clients of Kubernetes")?;
-    let metrics = Metrics::new().context("set up metrics")?;
+    let clients = clients(&config).context("cannot create the Kubernetes clients")?;
+    let metrics = Metrics::new().context("cannot set up metrics")?;
     let readiness = Readiness::default();
     let health = health::serve(args.http_listen, metrics.clone(), readiness.clone());
     let options = Options {
@@ -62,7 +62,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
     let outcome = tokio::select! {
         outcome = run(clients, options, metrics, readiness, stopped) => outcome,
         outcome = health => {
-            outcome.with_context(|| format!("serve health and metrics at {}", args.http_listen))
+            outcome.with_context(|| format!("cannot serve health and metrics at {}", args.http_listen))
         }
     };
     signals.abort();
@@ -70,8 +70,8 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
 }
 
 async fn wait_for_signal(stop: watch::Sender<bool>) -> anyhow::Result<()> {
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
@@ -85,8 +85,7 @@ async fn wait_for_signal(stop: watch::Sender<bool>) -> anyhow::Result<()> {
     }
 }
 
-/// The DNS domain of the Kubernetes cluster, from the names that a pod's resolver tries; empty when
-/// it can't be told.
+/// The Kubernetes cluster domain, from the pod's DNS search domains; empty if unknown.
 fn cluster_domain() -> String {
     let resolver = std::fs::read_to_string(RESOLVER).unwrap_or_default();
     domain_of(&resolver).unwrap_or_default().to_owned()

@@ -1,4 +1,4 @@
-//! Why a step of a controller failed. Pure.
+//! Controller errors. Pure.
 
 use std::panic::AssertUnwindSafe;
 
@@ -12,13 +12,13 @@ use operator_pki::PkiError;
 
 use crate::error_chain::chain;
 
-/// Why a step of a controller failed; the object is tried again later.
+/// A controller error. The object is retried later.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The API server did not do what it was asked.
+    /// An API server request failed.
     #[error("could not {action} {kind} {namespace}/{name}")]
     Kubernetes {
-        /// What it was asked, as `apply` or `delete`.
+        /// The operation, such as `apply` or `delete`.
         action: &'static str,
         /// The kind of the object.
         kind: String,
@@ -26,12 +26,12 @@ pub enum Error {
         namespace: String,
         /// The object's name.
         name: String,
-        /// Why.
+        /// The cause.
         source: Box<kube::Error>,
     },
-    /// An object of a name that is needed belongs to somebody else.
+    /// An object with a required name has another owner.
     #[error(
-        "{kind} {namespace}/{name} is there already and was not made for this object: rename or \
+        "{kind} {namespace}/{name} already exists and is not owned by this object: rename or \
          delete it"
     )]
     NameTaken {
@@ -43,11 +43,11 @@ pub enum Error {
         name: String,
     },
     /// A certificate can't be read or issued.
-    #[error("Secret {secret} holds no certificate that can be used")]
+    #[error("Secret {secret} contains no usable certificate")]
     Certificate {
-        /// The Secret with it.
+        /// The Secret that contains it.
         secret: String,
-        /// Why.
+        /// The cause.
         source: PkiError,
     },
     /// A Secret of the cluster has lost a CA that devices depend on.
@@ -55,22 +55,22 @@ pub enum Error {
     CaLost {
         /// The Secret.
         secret: String,
-        /// What has happened to it, and the ways back.
+        /// The problem and the recovery options.
         problem: String,
     },
-    /// The authority that was brought along is gone.
+    /// The external CA's Secret is missing.
     #[error(
-        "the Secret {secret} of tls.authority is not there: create it again, unless cert-manager does; \
-         until then the CAs in force stay"
+        "the Secret {secret} of tls.authority does not exist: recreate it, unless cert-manager \
+         does; until then the current CAs remain active"
     )]
     AuthorityMissing {
         /// The Secret.
         secret: String,
     },
-    /// A certificate of another CA is not renewed, or its new version can't be used.
+    /// An external certificate is not being renewed, or its new version is unusable.
     #[error("{problem}")]
     OutsideCertificate {
-        /// Which one, why, and what to do.
+        /// The certificate, the cause and the remedy.
         problem: String,
     },
     /// The brokers' configuration can't be rendered, although validation passed.
@@ -78,10 +78,10 @@ pub enum Error {
     Configuration {
         /// The cluster.
         cluster: String,
-        /// Why.
+        /// The cause.
         problem: String,
     },
-    /// An object has no namespace, which can't be.
+    /// An object has no namespace, which should be impossible.
     #[error("{kind} {name} has no namespace")]
     NoNamespace {
         /// The kind of the object.
@@ -89,8 +89,8 @@ pub enum Error {
         /// The object's name.
         name: String,
     },
-    /// A cluster has no certificates to talk to its brokers with.
-    #[error("there are no certificates to talk to the brokers of {cluster} with")]
+    /// A cluster has no certificates for connecting to its brokers.
+    #[error("no certificates are available to connect to the brokers of {cluster}")]
     NotPrepared {
         /// The cluster.
         cluster: String,
@@ -100,7 +100,7 @@ pub enum Error {
     AdminIdentity {
         /// The cluster.
         cluster: String,
-        /// Why.
+        /// The cause.
         problem: String,
     },
     /// The reconciliation panicked.
@@ -116,7 +116,7 @@ pub(super) async fn isolated<T>(work: BoxFuture<'_, Result<T, Error>>) -> Result
 }
 
 impl Error {
-    /// The kind of failure as metrics and Events name it.
+    /// The error kind, as used in metrics and Events.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -134,18 +134,18 @@ impl Error {
         }
     }
 
-    /// Whether the API server has to be asked again, rather than an object to change.
+    /// Whether to retry the request, rather than wait for an object to change.
     #[must_use]
     pub(super) fn is_tried_again(&self) -> bool {
         matches!(self, Self::Kubernetes { .. } | Self::NameTaken { .. })
     }
 
-    /// Whether a person must put a CA back, or give it up.
+    /// Whether the user must restore a CA or confirm its replacement.
     pub(super) fn is_lost_ca(&self) -> bool {
         matches!(self, Self::CaLost { .. })
     }
 
-    /// The message with those of its sources, for people.
+    /// The message, followed by those of its sources.
     #[must_use]
     pub fn chain(&self) -> String {
         match self {
@@ -155,8 +155,8 @@ impl Error {
     }
 }
 
-/// What the API server, or the way to it, has against a request, for people: `kube::Error` would say it twice, the second time
-/// as Rust writes structures.
+/// Formats an API or transport error. `kube::Error` would print it twice, the second time in
+/// `Debug` form.
 pub(super) fn told(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status_told(status),
@@ -166,7 +166,7 @@ pub(super) fn told(error: &kube::Error) -> String {
     }
 }
 
-/// The same of a watch.
+/// Formats a watch error.
 pub(super) fn watch_told(error: &watcher::Error) -> String {
     match error {
         watcher::Error::InitialListFailed(cause)
@@ -177,7 +177,7 @@ pub(super) fn watch_told(error: &watcher::Error) -> String {
     }
 }
 
-/// The log's line while the API server doesn't know the custom resources.
+/// The log message while the CRDs are not installed.
 pub(super) const CRDS_MISSING: &str = "the CRDs are missing, and the operator waits for them: install them with \
      `mqtt-operator crds | kubectl apply --server-side -f -`";
 
@@ -201,7 +201,7 @@ fn status_told(status: &Status) -> String {
     status.message.clone()
 }
 
-/// Names the object in an error of the API server.
+/// Adds the object's identity to an API server error.
 pub(super) fn kubernetes<K: Resource>(
     action: &'static str,
     namespace: &str,

@@ -1,4 +1,4 @@
-//! Events on objects: what was done and why. IO; an Event that can't be written stops nothing.
+//! Publishes Kubernetes Events. IO; a failed write is only logged.
 
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::Resource;
@@ -14,10 +14,10 @@ use super::scope::Scope;
 /// The longest note that Kubernetes accepts, in bytes.
 const NOTE_LENGTH_MAX: usize = 1024;
 
-/// Something was done; `related` is what it was done to, beside the object.
+/// Publishes a Normal Event. `related` is a second affected object.
 ///
-/// Events of one object, reason and related object within a few minutes are one for Kubernetes, with
-/// the first one's note and a count: so what differs in the related object must name it.
+/// Events with the same object, reason and related object are merged for a few minutes, and keep
+/// the first note. So set `related` to keep Events about different objects apart.
 pub(super) async fn normal(
     scope: &Scope,
     object: &impl Resource<DynamicType = ()>,
@@ -29,7 +29,7 @@ pub(super) async fn normal(
     publish(scope, &object.object_ref(&()), event).await;
 }
 
-/// Something is wrong; `related` as for [`normal`].
+/// Publishes a Warning Event; `related` as for [`normal`].
 pub(super) async fn warning(
     scope: &Scope,
     object: &impl Resource<DynamicType = ()>,
@@ -41,13 +41,13 @@ pub(super) async fn warning(
     publish(scope, &object.object_ref(&()), event).await;
 }
 
-/// A status brought news.
+/// Publishes the Event for a status change.
 pub(super) async fn about(scope: &Scope, reference: &ObjectReference, news: &News) {
     let type_ = if news.is_problem { EventType::Warning } else { EventType::Normal };
     publish(scope, reference, event(type_, None, &news.reason, &news.note)).await;
 }
 
-/// A certificate was issued.
+/// Publishes the Event for an issued certificate.
 pub(super) async fn certificate_issued(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -57,12 +57,12 @@ pub(super) async fn certificate_issued(
     let related = reference::<Secret>(&cluster.namespace, secret);
     let note = format!("issued the certificate in Secret {secret}: {reason}");
     let event = event(EventType::Normal, Some(related), "CertificateIssued", &note);
-    // The first one and one that replaces it are two Events.
+    // Keep the initial issue and a replacement as separate Events.
     let event = Event { action: reason.as_str().to_owned(), ..event };
     publish(scope, &regarding(cluster), event).await;
 }
 
-/// A rotation took a step.
+/// Publishes the Event for a CA rotation step.
 pub(super) async fn rotation(scope: &Scope, cluster: &ValidatedCluster, news: &operator_pki::News) {
     let note = news.to_string();
     tracing::info!(namespace = cluster.namespace, name = cluster.name, "{note}");
@@ -72,7 +72,7 @@ pub(super) async fn rotation(scope: &Scope, cluster: &ValidatedCluster, news: &o
     publish(scope, &regarding(cluster), Event { action, ..event }).await;
 }
 
-/// Users got other passwords or keys. One Event stands for a batch, which begins with `user`.
+/// Publishes one Event for a batch of replaced credentials, which starts with `user`.
 pub(super) async fn credentials_replaced(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -91,7 +91,7 @@ fn regarding(cluster: &ValidatedCluster) -> ObjectReference {
     }
 }
 
-/// Names an object that is related to an Event.
+/// A reference to an Event's related object.
 pub(super) fn reference<K>(namespace: &str, name: &str) -> ObjectReference
 where
     K: Resource<DynamicType = ()>,

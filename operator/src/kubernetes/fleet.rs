@@ -1,8 +1,7 @@
-//! The rollout histories of all clusters of this process, in every watched namespace. IO: reads
-//! caches only.
+//! The rollout histories of all clusters in all watched namespaces. IO: reads caches only.
 //!
-//! A history is stored in its cluster's ConfigMap and read once, at the start. From then on the copy
-//! here counts, so a cache that lags can't undo a revert or hand out a turn twice.
+//! Each history is stored in its cluster's ConfigMap and read once at startup. The in-memory copy
+//! is then authoritative, so a stale cache cannot undo a rollback or grant a rollout slot twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +47,7 @@ impl Fleet {
         Self(Arc::new(Mutex::new(State { limit, unread: 0, started, clusters: BTreeMap::new() })))
     }
 
-    /// Hands out no turn before so many scopes are read: one of them may hold it.
+    /// Grants no rollout slot until `count` scopes are read, because any of them may hold one.
     pub fn await_scopes(&self, count: usize) {
         let mut state = self.0.lock();
         (state.unread, state.started) = (count, Instant::now());
@@ -77,7 +76,7 @@ impl Fleet {
         self.0.lock().clusters.retain(|name, _| name.split('/').next() != Some(namespace));
     }
 
-    /// Reads and changes one cluster's history while those of the others stand still.
+    /// Updates one cluster's history while all histories are locked.
     pub(super) fn with<T>(
         &self,
         key: &ClusterKey,

@@ -1,6 +1,6 @@
 //! The caches of the declared kinds. IO.
 //!
-//! Nothing waits for them, because their CRDs or the operator's rights may not be installed yet.
+//! Nothing waits for them, because their CRDs or RBAC rules may not be installed yet.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl KindCaches {
     }
 }
 
-/// How far the first list of a kind has come. It never goes back.
+/// The progress of a kind's initial list. It only advances.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Listing {
     Awaited,
@@ -76,7 +76,7 @@ fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<Rights>) -> Arc<dyn An
     Arc::new(Cache { store, listing })
 }
 
-/// Caches a kind whose objects name a cluster. Each edit wakes the worker of that cluster.
+/// Caches a kind whose objects reference a cluster. Each edit wakes that cluster's worker.
 pub(super) fn watch_dependents<K: Namespaced>(
     watches: &mut Watches,
     rights: &Arc<Rights>,

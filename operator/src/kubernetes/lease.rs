@@ -1,9 +1,10 @@
-//! Leader election by a `coordination.k8s.io/v1` Lease: one operator at a time acts. IO.
+//! Leader election with a `coordination.k8s.io/v1` Lease. IO.
 //!
-//! A holder renews at a fifth of the duration and steps down when it could not renew for two thirds of it; a candidate takes over
-//! when it has seen the same holder and renew time for the whole duration by its own monotonic clock, so skewed clocks do no harm.
-//! Each attempt has a time-out that leaves room for another: one request that hangs loses no leadership and holds no candidate up.
-//! Updates carry the resourceVersion: of two candidates the API server lets one through.
+//! The holder renews every fifth of the duration, and steps down after failing for two thirds of
+//! it. A candidate takes over once the holder and renew time are unchanged for the whole duration
+//! on its own monotonic clock, so clock skew is harmless. Each attempt times out early enough for a
+//! retry, so one hung request neither loses leadership nor blocks a candidate. Updates carry the
+//! resourceVersion, so only one of two candidates succeeds.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 
 use super::error::told;
 
-/// The Lease by which one of several replicas leads.
+/// The name of the leader election Lease.
 pub const LEASE: &str = "mqtt-operator";
 /// How long a Lease is valid without being renewed.
 pub const LEASE_DURATION: Duration = Duration::from_secs(15);
@@ -28,29 +29,29 @@ pub struct Election {
     name: String,
     identity: String,
     duration: Duration,
-    /// Holder and renew time as seen last, and since when.
+    /// The last observed holder and renew time, and when they were first observed.
     seen: Option<(String, Option<MicroTime>, Instant)>,
-    /// When the last attempt began by which this identity held the Lease.
+    /// The start time of the last successful attempt.
     held: Option<Instant>,
     /// The Lease as this identity wrote it last. A renewal starts from it and saves a read.
     written: Option<Lease>,
 }
 
-/// What one attempt came to.
+/// The result of one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
     /// The Lease is held by this identity from now on, for the duration.
     Held,
-    /// Somebody else holds it.
+    /// Another replica holds the Lease.
     Other,
-    /// It was written meanwhile: the next attempt finds out by whom.
+    /// A concurrent write won. The next attempt reads the holder.
     Contended,
 }
 
-/// Why a Lease is held no longer.
+/// Why the Lease was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// Somebody else has it.
+    /// Another replica acquired it.
     Taken,
     /// It could not be renewed in time.
     NotRenewed,
@@ -61,7 +62,8 @@ impl fmt::Display for Lost {
         f.write_str(match self {
             Self::Taken => "the lease was lost to another replica",
             Self::NotRenewed => {
-                "the lease could not be renewed in time: the API server did not answer, or refused it"
+                "the lease could not be renewed in time: the API server did not respond, or \
+                 rejected the update"
             }
         })
     }
@@ -85,26 +87,26 @@ impl Election {
         self.duration / 4
     }
 
-    /// Waits until the Lease is held. An API server that doesn't answer is asked again; whenever it does and the Lease is
-    /// somebody else's, `on_other` is called.
+    /// Waits until the Lease is acquired, retrying on errors. Calls `on_other` whenever another
+    /// replica is seen to hold it.
     pub async fn acquire(&mut self, on_other: impl Fn()) {
         loop {
-            // A standby looks less often than the leader renews: both count among the idle calls.
+            // A standby polls less often than the leader renews, to limit idle requests.
             let next = Instant::now() + self.duration / 3;
             match self.attempt_in_time(self.attempt_within()).await {
                 Some(Attempt::Held) => return,
                 Some(Attempt::Other | Attempt::Contended) => on_other(),
                 None => {}
             }
-            // The moment from which on it may be taken is not slept through.
+            // Wake up as soon as the Lease expires.
             let free = self.seen.as_ref().map(|(_, _, since)| *since + self.duration);
             let free = free.filter(|free| *free > Instant::now());
             tokio::time::sleep_until(free.map_or(next, |free| free.min(next))).await;
         }
     }
 
-    /// Renews until somebody else has the Lease or that failed for two thirds of the duration; then this process must not act
-    /// any longer.
+    /// Renews until another replica holds the Lease or renewal has failed for two thirds of the
+    /// duration. The process must then stop reconciling.
     pub async fn hold(&mut self) -> Lost {
         let mut next = self.held.unwrap_or_else(Instant::now) + self.every();
         loop {
@@ -123,7 +125,7 @@ impl Election {
         }
     }
 
-    /// Tries once, for so long at most; a failure is told in the log.
+    /// Makes one attempt with a timeout, and logs any failure.
     async fn attempt_in_time(&mut self, within: Duration) -> Option<Attempt> {
         match tokio::time::timeout(within, self.attempt()).await {
             Ok(Ok(attempt)) => return Some(attempt),
@@ -132,13 +134,13 @@ impl Election {
                 tracing::warn!(lease = self.name, error, "could not read or write the lease");
             }
             Err(_) => {
-                tracing::warn!(lease = self.name, "the API server did not answer about the lease");
+                tracing::warn!(lease = self.name, "the lease request to the API server timed out");
             }
         }
         None
     }
 
-    /// Gives the Lease back, so that the next leader need not wait for its end.
+    /// Releases the Lease, so that the next leader need not wait for it to expire.
     pub async fn release(&self) {
         let released = async {
             let Some(mut lease) = self.api.get_opt(&self.name).await? else {
@@ -161,10 +163,10 @@ impl Election {
         }
     }
 
-    /// Tries once to take or renew the Lease.
+    /// Tries once to acquire or renew the Lease.
     ///
     /// # Errors
-    /// What the API server answered, other than that the Lease was written meanwhile.
+    /// Any API server error except a conflict.
     pub async fn attempt(&mut self) -> Result<Attempt, kube::Error> {
         let started = Instant::now();
         if let Some(lease) = self.written.take() {
@@ -242,7 +244,7 @@ impl Election {
     }
 }
 
-/// Whether an operator holds the Lease, as far as a clock that says `now` can tell.
+/// Whether an operator holds the Lease at `now`.
 pub(crate) fn is_held(lease: &Lease, now: Timestamp) -> bool {
     let renewed = lease.spec.as_ref().and_then(|spec| spec.renew_time.as_ref());
     !holder(lease).is_empty() && renewed.is_some_and(|at| now < at.0 + LEASE_DURATION)

@@ -1,4 +1,4 @@
-//! Puts the Kubernetes platform together: leader election, caches, controllers, shutdown. IO.
+//! Runs the Kubernetes platform: leader election, caches, controllers and shutdown. IO.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,24 +36,24 @@ use crate::metrics::Metrics;
 
 /// How long changes of a cluster's objects are collected.
 const DEBOUNCE: Duration = Duration::from_millis(50);
-/// How long the caches may take to fill before that is said.
+/// How long the initial cache sync may take before a warning is logged.
 const SLOW_START: Duration = Duration::from_secs(30);
 
-/// How the operator runs.
+/// The operator's run options.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// What it knows of itself.
+    /// The operator's settings.
     pub settings: Settings,
-    /// The namespaces that it looks after; empty for all.
+    /// The namespaces to watch; empty for all.
     pub namespaces: Vec<String>,
-    /// The Lease by which one of several replicas leads; `None` for no election.
+    /// The leader election Lease; `None` disables leader election.
     pub lease: Option<String>,
 }
 
-/// Runs the operator until `shutdown` says so or the Lease is lost.
+/// Runs the operator until `shutdown` is signalled or the Lease is lost.
 ///
 /// # Errors
-/// The Lease was lost: the process should end, so that nothing of it goes on.
+/// The Lease was lost. The process should exit, so that none of its tasks continue.
 pub async fn run(
     clients: Clients,
     options: Options,
@@ -96,12 +96,12 @@ pub async fn run(
     let outcome = tokio::select! {
         lost = hold(&mut election) => Err(anyhow::anyhow!("{lost}")),
         () = stopped(&mut shutdown) => {
-            // The controllers end what they have begun.
+            // Let the controllers finish their work in progress.
             while scopes.join_next().await.is_some() {}
             Ok(())
         }
         Some(ended) = scopes.join_next() => {
-            ended.context("a controller failed").and(Err(anyhow::anyhow!("a controller ended")))
+            ended.context("a controller failed").and(Err(anyhow::anyhow!("a controller stopped")))
         }
     };
     metrics.leader.set(0);
@@ -112,7 +112,7 @@ pub async fn run(
     outcome
 }
 
-/// Waits until the process shall stop; a sender that is gone says so, too.
+/// Waits until shutdown is signalled or the sender is dropped.
 async fn stopped(shutdown: &mut watch::Receiver<bool>) {
     let _ = shutdown.wait_for(|stop| *stop).await;
 }
@@ -124,19 +124,19 @@ async fn hold(election: &mut Option<Election>) -> Lost {
     }
 }
 
-/// What the scopes of one process share.
+/// State shared by all scopes of a process.
 #[derive(Clone)]
 pub struct Process {
-    /// Numbers about the operator's work.
+    /// The operator's metrics.
     pub metrics: Metrics,
-    /// Told once the scope has read everything for the first time.
+    /// Signalled after the scope's initial cache sync.
     pub readiness: Readiness,
-    /// Makes clients of brokers.
+    /// Creates admin API clients.
     pub factory: AdminFactory,
 }
 
-/// Looks after one namespace, or after all, until `shutdown` says so. A namespace that is deleted is let go, and looked after
-/// again when there is one of that name.
+/// Reconciles one namespace, or all, until `shutdown`. Stops watching a deleted namespace, and
+/// resumes when it is recreated.
 pub async fn run_scope(
     kube_client: Client,
     namespace: Option<String>,
@@ -192,7 +192,7 @@ async fn look_after(
     let triggered = Arc::clone(&scope);
     let triggers = clusters.into_stream(DEBOUNCE).map(move |key| {
         let at = ObjectRef::<MqttCluster>::new(&key.name).within(&key.namespace);
-        // One that is gone has no pass any more that could see it go.
+        // A deleted cluster is not reconciled again, so clean up here.
         if triggered.caches.clusters.get(&at).is_none() {
             triggered.forget(&key);
         }
@@ -206,7 +206,7 @@ async fn look_after(
                 stopped(&mut shutdown).await;
             })
             .run(cluster::reconcile, cluster::on_error, Arc::clone(&scope))
-            // Failures are told where they are handled: in the error policy.
+            // The error policy reports failures.
             .for_each(|_| std::future::ready(()));
     tokio::select! {
         () = controller => {}
@@ -217,7 +217,7 @@ async fn look_after(
     }
 }
 
-/// Wakes the workers of all clusters that anything names.
+/// Wakes the workers of all referenced clusters.
 fn wake_all(scope: &Scope) {
     let users = scope.caches.users.state();
     let acls = scope.caches.acls.state();
@@ -242,7 +242,7 @@ fn count_objects(metrics: &Metrics, caches: &Caches) {
 
 async fn wait_until_ready(caches: &Caches) {
     let all = async {
-        // Nothing is decided on half of what there is: half the users would lose their rights.
+        // Never act on partial caches: unlisted users would lose their permissions.
         ready(&caches.clusters).await;
         ready(&caches.users).await;
         ready(&caches.acls).await;
@@ -315,7 +315,7 @@ fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> C
     }
 }
 
-/// Objects of clusters: their own spec matters as much as their status.
+/// Watches objects that clusters own. Both spec and status changes trigger a reconcile.
 fn watch_owned<K: Namespaced>(
     watches: &mut Watches,
     own: Option<&str>,
@@ -365,7 +365,7 @@ fn watch_clusters(
     })
 }
 
-/// Secrets that people made: whoever names one is found by looking, as they are few.
+/// Watches user-provided Secrets. They are few, so referencing objects are found by a scan.
 fn watch_given_secrets(
     watches: &mut Watches,
     label: &str,

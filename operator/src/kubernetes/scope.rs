@@ -1,4 +1,4 @@
-//! One watched scope: its caches, its client and what its controllers share. IO.
+//! A watch scope (one namespace or all): caches, client and shared controller state. IO.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -33,10 +33,10 @@ use crate::broker_admin::{AdminIdentity, BrokerAdmin};
 use crate::metrics::Metrics;
 use crate::pass::diagnosis::Diagnosed;
 
-/// Makes the client of the brokers' admin API from the operator's certificate for one cluster.
+/// Creates a cluster's admin API client from the operator's certificate.
 pub type AdminFactory = Arc<dyn Fn(AdminIdentity) -> Arc<dyn BrokerAdmin> + Send + Sync>;
 
-/// Names a cluster.
+/// Identifies a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ClusterKey {
     /// Its namespace.
@@ -46,19 +46,19 @@ pub(crate) struct ClusterKey {
 }
 
 impl ClusterKey {
-    /// The key of a cluster; `None` for an object without namespace, which can't be.
+    /// The key of a cluster; `None` if it has no namespace, which should be impossible.
     #[must_use]
     pub(crate) fn of(cluster: &MqttCluster) -> Option<Self> {
         Some(Self { namespace: cluster.namespace()?, name: cluster.name_any() })
     }
 
-    /// The key of the cluster that a user names.
+    /// The key of the cluster that a user references.
     #[must_use]
     pub(crate) fn of_user(user: &MqttUser) -> Option<Self> {
         Some(Self { namespace: user.namespace()?, name: user.spec.cluster_ref.name.clone() })
     }
 
-    /// The key of the cluster that an MqttAcl names.
+    /// The key of the cluster that an MqttAcl references.
     #[must_use]
     pub(crate) fn of_acl(acl: &MqttAcl) -> Option<Self> {
         Some(Self { namespace: acl.namespace()?, name: acl.spec.cluster_ref.name.clone() })
@@ -71,59 +71,59 @@ impl fmt::Display for ClusterKey {
     }
 }
 
-/// What the operator knows of itself.
+/// The operator's settings.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The namespace that it runs in.
     pub operator_namespace: String,
-    /// What names this process among its replicas: the pod's name.
+    /// The identity of this replica: its pod name.
     pub identity: String,
     /// The DNS domain of the Kubernetes cluster; empty for none.
     pub cluster_domain: String,
     /// Settings for the monitoring objects of all clusters.
     pub monitoring: operator_core::monitoring::Settings,
-    /// How many objects of a kind are worked on at the same time.
+    /// The number of concurrent reconciles per kind.
     pub concurrency: u16,
     /// The limit on rollouts, which all scopes share.
     pub fleet: super::Fleet,
-    /// Whether it answers requests for personal certificates, which takes cluster-wide rights.
+    /// Whether to sign personal certificates, which requires cluster-wide permissions.
     pub signs_personal_certificates: bool,
-    /// Whether Kubernetes gives each pod its user and groups.
+    /// Whether Kubernetes assigns each pod's user and group IDs.
     pub assigns_users: bool,
-    /// What tells it the date.
+    /// The wall clock.
     pub clock: super::Clock,
 }
 
-/// What was last seen of every kind that the operator looks at; nothing is asked for twice.
+/// The caches of all watched kinds.
 #[derive(Clone)]
 pub(crate) struct Caches {
     /// Clusters.
     pub clusters: Store<MqttCluster>,
     /// Users.
     pub users: Store<MqttUser>,
-    /// Rules.
+    /// ACLs.
     pub acls: Store<MqttAcl>,
     /// MqttBackups and their Jobs.
     pub backups: super::backup::Backups,
     /// The objects of the declared kinds.
     pub integrations: super::kind_caches::KindCaches,
-    /// Secrets that the operator made.
+    /// Operator-created Secrets.
     pub own_secrets: Secrets,
-    /// Secrets that people made for the operator to see.
+    /// User-provided Secrets with the watch label.
     pub given_secrets: Store<Secret>,
     /// The brokers' pods.
     pub pods: Store<Pod>,
-    /// The brokers.
+    /// The brokers' StatefulSets.
     pub stateful_sets: Store<StatefulSet>,
     /// The brokers' configuration.
     pub config_maps: Store<ConfigMap>,
     /// Services of clusters.
     pub services: Store<Service>,
-    /// The brokers' identities.
+    /// The brokers' ServiceAccounts.
     pub service_accounts: Store<ServiceAccount>,
-    /// What brokers may read.
+    /// The brokers' Roles.
     pub roles: Store<Role>,
-    /// Whose brokers may.
+    /// The brokers' RoleBindings.
     pub role_bindings: Store<RoleBinding>,
     /// Disruption budgets.
     pub pod_disruption_budgets: Store<PodDisruptionBudget>,
@@ -133,37 +133,37 @@ pub(crate) struct Caches {
     pub volume_claims: Store<PersistentVolumeClaim>,
 }
 
-/// What the controllers of one scope share.
+/// State shared by the controllers of one scope.
 pub(crate) struct Scope {
     /// The client of the Kubernetes API.
     pub kube_client: Client,
-    /// What was last seen.
+    /// The object caches.
     pub caches: Caches,
     /// Writes Events.
     pub recorder: Recorder,
-    /// What the operator knows of itself.
+    /// The operator's settings.
     pub settings: Settings,
-    /// Numbers about the operator's work.
+    /// The operator's metrics.
     pub metrics: Metrics,
-    /// The brokers of each cluster, and how to talk to them.
+    /// The prepared clusters and their admin API clients.
     pub brokers: Brokers,
-    /// Wakes the workers of users and rules.
+    /// Wakes the access control workers.
     pub rights: Arc<Rights>,
-    /// Failures in a row.
+    /// Per-object retry backoff.
     pub backoff: Backoff,
     /// Objects that applying does not change.
     pub unchangeable: Unchangeable,
-    /// What cert-manager was asked for.
+    /// The state of cert-manager Certificates.
     pub orders: super::cluster::orders::Orders,
     /// Writes statuses.
     pub status_writer: super::StatusWriter,
-    /// What the brokers were told for their console.
+    /// The console diagnosis last sent to each cluster.
     pub diagnosed: Mutex<HashMap<ClusterKey, Diagnosed>>,
     counters_written: Mutex<HashMap<ClusterKey, Instant>>,
 }
 
 impl Scope {
-    /// Puts a scope together.
+    /// Creates a scope.
     #[must_use]
     pub(crate) fn new(
         kube_client: Client,
@@ -194,7 +194,7 @@ impl Scope {
         }
     }
 
-    /// The present moment. No controller asks another clock.
+    /// The current time. Controllers use no other wall clock.
     pub(super) fn now(&self) -> Timestamp {
         self.settings.clock.now()
     }
@@ -217,7 +217,7 @@ impl Scope {
         accepted::complete(cluster, &kept).map(Arc::new)
     }
 
-    /// Forgets all that is remembered of a cluster that is gone.
+    /// Drops all state of a deleted cluster.
     pub(super) fn forget(&self, key: &ClusterKey) {
         self.brokers.forget(key);
         self.settings.fleet.forget(key);
@@ -228,8 +228,7 @@ impl Scope {
         self.counters_written.lock().remove(key);
     }
 
-    /// Whether the numbers of a cluster's clients were last written long enough ago. Says yes once,
-    /// then no until `every` has passed.
+    /// Whether a cluster's client counts are due to be written. True at most once per `every`.
     pub(super) fn counters_due(&self, key: &ClusterKey, every: Duration) -> bool {
         let mut written = self.counters_written.lock();
         let now = Instant::now();

@@ -1,6 +1,8 @@
-//! The Secrets that the operator made, packed: there is one for each user, and an unpacked one weighs four times as much. IO.
+//! A compact cache of operator-created Secrets. There is one per user, and an unpacked Secret uses
+//! four times the memory. IO.
 //!
-//! Its version, which every pass compares, is at hand; the rest is unpacked for whoever needs it, which is seldom.
+//! The resource version, which every reconcile compares, is stored directly. The rest is rarely
+//! needed, and is unpacked on demand.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -16,12 +18,12 @@ use super::cache::{Change, Watches};
 /// The entry that is the same in all Secrets of a cluster's users.
 const CA: &str = "ca.crt";
 
-/// The cache of the Secrets that the operator made.
+/// The cache of operator-created Secrets.
 #[derive(Clone)]
 pub(crate) struct Secrets(Store<Packed>);
 
 impl Secrets {
-    /// Caches the Secrets that a label selector selects; the rest as [`Watches::cache`] says.
+    /// Caches the Secrets that match a label selector, like [`Watches::cache`].
     pub(super) fn watch(
         watches: &mut Watches,
         labels: &str,
@@ -51,7 +53,7 @@ impl Secrets {
     }
 }
 
-/// A Secret as JSON, without what it shares with others.
+/// A Secret as JSON, without its shared data.
 #[derive(Clone)]
 pub(super) struct Packed {
     namespace: Box<str>,
@@ -99,7 +101,7 @@ impl Lookup for Packed {
         Some(Cow::Borrowed(&self.namespace))
     }
 
-    // The store would keep these two once more.
+    // The store would otherwise duplicate these two values.
     fn resource_version(&self) -> Option<Cow<'_, str>> {
         None
     }
@@ -109,7 +111,7 @@ impl Lookup for Packed {
     }
 }
 
-/// What several Secrets hold, kept once.
+/// Interned data that several Secrets share.
 #[derive(Default)]
 struct Shared(HashSet<Arc<[u8]>>);
 

@@ -1,4 +1,4 @@
-//! Answers requests for personal certificates of the admin API. IO; `operator_core::access` decides.
+//! Signs personal certificate requests for the admin API. IO; `operator_core::access` decides.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ use super::scope::{ClusterKey, Scope};
 use super::watch::watch;
 use crate::policy_sync::survey;
 
-/// Requests that are answered at the same time. Further ones wait in the watch.
+/// The number of requests processed concurrently. The rest wait in the watch stream.
 const ANSWERS_MAX: usize = 8;
 
 type Requests = Api<CertificateSigningRequest>;
 
-/// Runs until it is dropped. A failed answer is not repeated: the next command sends a new request.
+/// Runs until dropped. Failures are not retried: the next command sends a new request.
 pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
     if !scope.settings.signs_personal_certificates {
         return std::future::pending().await;
@@ -42,19 +42,19 @@ pub(super) async fn run(scope: Arc<Scope>, namespace: Option<String>) {
         let error = match request {
             Ok(request) => match answer(scope, api, request).await {
                 Ok(()) => return,
-                // The watch brings the newer version.
+                // The watch will deliver the newer version.
                 Err(kube::Error::Api(status)) if status.code == 409 => return,
                 Err(error) => told(&error),
             },
             Err(error) => watch_told(&error),
         };
-        tracing::warn!(error, "could not answer requests for personal certificates");
+        tracing::warn!(error, "cannot process personal certificate requests");
     });
     answers.await;
 }
 
-/// Takes one step: the approval, or the certificate. RBAC is asked before each, so an approval by
-/// somebody else grants nothing.
+/// Approves or signs a request. RBAC is checked before each step, so a third party's approval
+/// grants nothing.
 async fn answer(
     scope: &Scope,
     api: &Requests,
@@ -79,7 +79,7 @@ async fn answer(
     match step {
         Step::Certificate(chain) => status.certificate = Some(ByteString(chain.into())),
         Step::Condition(verdict, why) => {
-            tracing::info!(user, %cluster, verdict, why, "judged a request for a personal certificate");
+            tracing::info!(user, %cluster, verdict, why, "processed a personal certificate request");
             status.conditions.get_or_insert_default().push(CertificateSigningRequestCondition {
                 type_: verdict.to_owned(),
                 status: "True".to_owned(),

@@ -1,7 +1,7 @@
-//! Writes a status, also under a CRD that is older than the operator. IO.
+//! Writes statuses, even if the installed CRD is older than the operator. IO.
 //!
-//! Server-side apply refuses a whole status if the CRD lacks one of its fields. The writer then
-//! leaves that field out. Each change is tried whole first, so newer CRDs need no restart.
+//! Server-side apply rejects the whole status if the CRD lacks a field, so the writer then omits
+//! that field. Each change is tried in full first, so upgrading the CRDs needs no restart.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Debug;
@@ -74,8 +74,8 @@ impl StatusWriter {
             tracing::warn!(
                 kind,
                 field,
-                "the installed CRD lacks a field, which is left out: \
-                 run `mqtt-operator crds | kubectl apply --server-side -f -`"
+                "the installed CRD lacks a field, which is omitted: run `mqtt-operator crds | \
+                 kubectl apply --server-side -f -`"
             );
         }
         let mut undeclared = self.undeclared.lock();

@@ -1,4 +1,4 @@
-//! An object as the API server stores it. No content can fail the response that it is part of. Pure.
+//! An untyped API object whose content can never fail the decoding of a response. Pure.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -76,7 +76,7 @@ impl<'de> Deserialize<'de> for Stored {
     }
 }
 
-/// Reads so many levels of JSON. Deeper values become `null`: skipping has no recursion limit.
+/// Reads JSON to this depth. Deeper values become `null`: skipping has no recursion limit.
 struct Levels(usize);
 
 impl<'de> DeserializeSeed<'de> for Levels {

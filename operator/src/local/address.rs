@@ -1,8 +1,8 @@
-//! The address at which clients reach the brokers of laptop mode. IO: tries it.
+//! The address at which clients reach the brokers in local mode. IO: test-binds it.
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 
-/// Where clients connect: this machine alone, or an address that others reach.
+/// The client-facing address: loopback or a network address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClientAddress(IpAddr);
 
@@ -13,23 +13,23 @@ impl Default for ClientAddress {
 }
 
 impl ClientAddress {
-    /// The address that was asked for.
+    /// Validates the requested address.
     ///
     /// # Errors
-    /// In words: clients can't connect to it, or it is not one of this machine.
+    /// Clients cannot connect to the address, or it is not local.
     pub(crate) fn new(asked: Option<IpAddr>) -> Result<Self, String> {
         let Some(address) = asked else { return Ok(Self::default()) };
         if address.is_unspecified() || address.is_multicast() {
             return Err(format!(
-                "--client-address {address} is not one to connect to: name this machine's address in its network, as \
-                 `ip address` or `hostname -I` prints it"
+                "clients cannot connect to --client-address {address}: specify this machine's \
+                 network address, as shown by `ip address` or `hostname -I`"
             ));
         }
         match TcpListener::bind(SocketAddr::new(address, 0)) {
             Ok(_) => Ok(Self(address)),
             Err(error) => Err(format!(
-                "--client-address {address} can't be listened on ({error}): name an address of this machine, as \
-                 `ip address` or `hostname -I` prints it"
+                "cannot listen on --client-address {address} ({error}): specify an address of this \
+                 machine, as shown by `ip address` or `hostname -I`"
             )),
         }
     }
@@ -38,12 +38,12 @@ impl ClientAddress {
         self.0
     }
 
-    /// As it stands in commands and certificates.
+    /// The host as used in commands and certificates.
     pub(crate) fn host(self) -> String {
         if self == Self::default() { "localhost".to_owned() } else { self.0.to_string() }
     }
 
-    /// With a port, as it stands in addresses.
+    /// Formats the address as `host:port`.
     pub(crate) fn with_port(self, port: u16) -> String {
         match self.0 {
             IpAddr::V6(address) => format!("[{address}]:{port}"),

@@ -1,4 +1,4 @@
-//! The files through which a manual backup or restore meets the running operator. IO.
+//! The files through which manual backups and restores communicate with the local operator. IO.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +25,7 @@ pub(super) fn handover_path(state: &StateDir, scoped_name: &str) -> PathBuf {
     state.path(format!("clusters/{scoped_name}/restored"))
 }
 
-/// The file that takes the place of an MqttBackup's `run` annotation.
+/// The file that replaces an MqttBackup's `run` annotation in local mode.
 pub(super) fn request_path(state: &StateDir, namespace: &str, name: &str) -> PathBuf {
     state.path("backup-requests").join(scoped(namespace, name))
 }
@@ -34,7 +34,7 @@ pub(super) fn identity(kind: Kind, namespace: &str, name: &str) -> Identity {
     Identity { kind, namespace: namespace.to_owned(), name: name.to_owned() }
 }
 
-/// A Secret that the operator made, or else one of the manifests.
+/// Reads a generated Secret, falling back to the manifests.
 pub(crate) fn secret(
     state: &Path,
     namespace: &str,

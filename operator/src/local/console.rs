@@ -1,4 +1,5 @@
-//! What `local up` tells the person at the terminal: a line per step, with the time since the start. IO: writes to standard output.
+//! Terminal output of `local up`: one line per step, with the elapsed time. IO: writes to standard
+//! output.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    /// A console whose clock starts now.
+    /// Starts the elapsed-time clock.
     pub(crate) fn new() -> Self {
         Self { started: Arc::new(Instant::now()) }
     }
@@ -22,19 +23,19 @@ impl Console {
         write_out(&format!("[{seconds:7.2}s] {subject}: {text}\n"));
     }
 
-    /// A text as it is.
+    /// Prints text without a prefix.
     pub(crate) fn text(&self, text: &str) {
         write_out(&format!("{text}\n"));
     }
 }
 
-/// Prints; a closed pipe is nobody's fault.
+/// Prints to standard output, ignoring a closed pipe.
 pub(crate) fn write_out(text: &str) {
     let mut out = std::io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// A duration as people read it: `43 ms`, `2.1 s`.
+/// Formats a duration as `43 ms` or `2.1 s`.
 pub(crate) fn human(duration: std::time::Duration) -> String {
     if duration.as_millis() < 1_000 {
         format!("{} ms", duration.as_millis())

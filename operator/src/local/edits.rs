@@ -1,11 +1,11 @@
-//! What differs between two looks at the manifests, and what was said of the objects before. Pure.
+//! Diffs two versions of the manifests, and extracts stored statuses. Pure.
 
 use std::collections::BTreeMap;
 
 use super::cluster::desired::{Edit, Statuses};
 use super::manifest::{Identity, Kind, ManifestObject, Objects};
 
-/// What differs between two states of the folder: which object, of which cluster, and in words.
+/// Returns each changed object with its cluster and a description of the edit.
 pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<String>, Edit)> {
     let mut edits = Vec::new();
     let edit = |verb, identity: &Identity, object: &ManifestObject, source: &str| {
@@ -34,7 +34,7 @@ pub(super) fn edits(before: &Objects, after: &Objects) -> Vec<(Identity, Option<
     edits
 }
 
-/// The statuses that objects had when they were written, by cluster.
+/// The stored statuses, by cluster.
 pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
     let mut all: BTreeMap<Identity, Statuses> = BTreeMap::new();
     for (identity, stored) in objects {
@@ -60,7 +60,7 @@ pub(super) fn statuses_of(objects: &Objects) -> BTreeMap<Identity, Statuses> {
     all
 }
 
-/// Objects alone: their statuses are kept once, by their cluster's task.
+/// Strips the statuses, which the cluster tasks own.
 pub(super) fn without_statuses(mut objects: Objects) -> Objects {
     objects.values_mut().for_each(|stored| stored.object.clear_status());
     objects

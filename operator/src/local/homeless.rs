@@ -11,7 +11,7 @@ use operator_core::user::status as user_status;
 use super::manifest::{Identity, ManifestObject};
 use super::store::Store;
 
-/// Says of an object that nothing can be done with it; whether that is news.
+/// Writes the status of an orphaned object. Returns whether it changed.
 pub(super) fn write(
     store: &Store,
     identity: &Identity,
@@ -48,7 +48,7 @@ pub(super) fn write(
         _ => Ok(false),
     };
     written.unwrap_or_else(|error| {
-        tracing::error!(%error, object = %identity, "the object's status was not written");
+        tracing::error!(%error, object = %identity, "cannot write the object's status");
         false
     })
 }

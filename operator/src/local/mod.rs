@@ -1,8 +1,9 @@
-//! The platform without Kubernetes: the same manifests, brokers as child processes on loopback.
+//! Local mode: runs the same manifests without Kubernetes, with brokers as child processes.
 //!
-//! `up` reads the manifests (`manifest`) and runs a task for each cluster (`cluster`), which decides by the same pure functions of
-//! `operator-core` as the Kubernetes controllers do. The state folder (`state`, `store`) takes the place of the API server: `get`,
-//! `status` and `down` (`inspect`) meet the running operator there and nowhere else.
+//! `up` reads the manifests (`manifest`) and runs a task per cluster (`cluster`), using the same
+//! pure `operator-core` logic as the Kubernetes controllers. The state directory (`state`, `store`)
+//! replaces the API server, and is the only channel between the operator and `get`, `status` and
+//! `down` (`inspect`).
 
 mod address;
 pub(crate) mod backup;
@@ -27,16 +28,16 @@ use anyhow::Context as _;
 pub(crate) use self::inspect::{StateFolder, table};
 use crate::args::LocalCommand;
 
-/// Does what `mqtt-operator local …` says.
+/// Runs a `mqtt-operator local` subcommand.
 ///
 /// # Errors
-/// In words, with what to change.
+/// The command failed. The message explains the fix.
 pub fn main(command: &LocalCommand) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
-        .context("start the runtime")?;
+        .context("cannot start the runtime")?;
     runtime.block_on(async {
         match command {
             LocalCommand::Up(args) => up::up(args).await.map(|()| ExitCode::SUCCESS),

@@ -1,11 +1,12 @@
-//! Ports on this machine: remembered, so that they stay, and replaced when somebody else has them. IO: binds sockets to see.
+//! Local port allocation. Ports are stable across restarts unless another process takes them. IO:
+//! binds sockets to probe.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream};
 
 use serde::{Deserialize, Serialize};
 
-/// Ports tried after the wanted one.
+/// Number of ports to try above the preferred one.
 const TRIES: u16 = 1_000;
 
 /// The ports of one broker.
@@ -13,17 +14,17 @@ const TRIES: u16 = 1_000;
 pub(crate) struct BrokerPorts {
     /// By listener.
     pub(crate) listeners: BTreeMap<String, u16>,
-    /// Between brokers.
+    /// The peer link port.
     pub(crate) peer: u16,
     /// The admin API.
     pub(crate) admin: u16,
-    /// The console; `None` for a broker program that has none.
+    /// The console port; `None` if the broker binary has no console.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) console: Option<u16>,
 }
 
 impl BrokerPorts {
-    /// Those that are no listeners.
+    /// All ports except the client listeners.
     pub(crate) fn on_loopback(&self) -> impl Iterator<Item = u16> {
         [self.peer, self.admin].into_iter().chain(self.console)
     }
@@ -33,7 +34,7 @@ impl BrokerPorts {
         self.console.map(|port| format!("http://{}:{port}", Ipv4Addr::LOCALHOST))
     }
 
-    /// A port of these that another program listens on; listeners are at the address.
+    /// Returns a port that another process is using, if any.
     pub(crate) fn occupied(&self, listeners_at: IpAddr) -> Option<u16> {
         let listeners = self.listeners.values().map(|port| (listeners_at, *port));
         let own = self.on_loopback().map(|port| (Ipv4Addr::LOCALHOST.into(), port));
@@ -42,21 +43,21 @@ impl BrokerPorts {
     }
 }
 
-/// Hands out ports, none twice.
+/// Allocates unique ports.
 #[derive(Debug)]
 pub(crate) struct PortAllocator {
     taken: Vec<u16>,
-    /// Where the listeners are.
+    /// The listeners' bind address.
     listeners_at: IpAddr,
 }
 
 impl PortAllocator {
-    /// None given yet; listeners will be at this address, everything else on loopback.
+    /// Listeners bind to `listeners_at`, and all other ports to loopback.
     pub(crate) fn new(listeners_at: IpAddr) -> Self {
         Self { taken: Vec::new(), listeners_at }
     }
 
-    /// Marks a port as somebody's without looking whether it is free.
+    /// Reserves a port without checking that it is free.
     pub(crate) fn reserve(&mut self, port: u16) {
         self.taken.push(port);
     }
@@ -94,12 +95,12 @@ fn is_free(address: IpAddr, port: u16) -> bool {
     TcpListener::bind((address, port)).is_ok()
 }
 
-/// A port of the system's choice. A closed connection leaves it in TIME_WAIT for a minute, so the
-/// system gives it to nobody else before the broker binds it.
+/// An ephemeral port. A closed connection leaves it in TIME_WAIT for a minute, so the kernel does
+/// not reassign it before the broker binds it.
 fn any() -> Option<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
     let address = listener.local_addr().ok()?;
-    // The side that closes first is the one that waits.
+    // The side that closes first enters TIME_WAIT.
     let _ = TcpStream::connect(address).and_then(|_client| listener.accept().map(drop));
     Some(address.port())
 }

@@ -1,7 +1,7 @@
-//! Brokers as child processes: started, watched, stopped. IO.
+//! Starts, monitors and stops broker child processes. IO.
 //!
-//! A broker lives no longer than the operator: it is started with a pipe as standard input and told to stop when that closes, which
-//! the kernel does for an operator that was killed. The same is how it is asked to stop in order.
+//! A broker never outlives the operator: it exits when its standard input pipe closes, which the
+//! kernel does if the operator is killed. Graceful shutdown uses the same mechanism.
 
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -12,12 +12,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::state::{StateError, make_private_dir};
 
-/// A log larger than this is set aside when the broker is started, in bytes.
+/// A larger log is rotated when the broker starts.
 const LOG_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// How long a broker may take to stop before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How a broker is started.
+/// The parameters for starting a broker.
 #[derive(Debug, Clone)]
 pub(crate) struct Launch {
     pub(crate) binary: PathBuf,
@@ -26,16 +26,16 @@ pub(crate) struct Launch {
     pub(crate) log: PathBuf,
 }
 
-/// A broker ended.
+/// Notification that a broker has exited.
 #[derive(Debug)]
 pub(crate) struct Exited {
     pub(crate) name: String,
     pub(crate) pid: u32,
-    /// How, in words.
+    /// A description of the exit status.
     pub(crate) how: String,
 }
 
-/// A running broker; it is asked to stop when this is dropped.
+/// A running broker, stopped gracefully on drop.
 #[derive(Debug)]
 pub(crate) struct BrokerProcess {
     pub(crate) pid: u32,
@@ -45,10 +45,10 @@ pub(crate) struct BrokerProcess {
 }
 
 impl Launch {
-    /// Starts the broker; `exits` is told when it ends.
+    /// Starts the broker. Its exit is reported on `exits`.
     ///
     /// # Errors
-    /// The program or its log can't be opened.
+    /// The binary or the log cannot be opened.
     pub(crate) fn start(&self, exits: mpsc::Sender<Exited>) -> Result<BrokerProcess, StateError> {
         let log = open_log(&self.log)?;
         let failed = |source| StateError::Io {
@@ -85,7 +85,7 @@ impl Launch {
 }
 
 impl BrokerProcess {
-    /// Asks the broker to stop; it goes on serving while it says farewell to its clients.
+    /// Requests a graceful stop. The broker keeps serving while it disconnects its clients.
     pub(crate) fn request_stop(&mut self) {
         self.stdin = None;
     }
@@ -97,14 +97,14 @@ impl BrokerProcess {
         }
     }
 
-    /// Asks the broker to stop, waits for that, and kills it when it takes too long or `hurry` says so.
+    /// Stops the broker gracefully, and kills it on timeout or when `hurry` is set.
     pub(crate) async fn stop(&mut self, hurry: &mut watch::Receiver<bool>) {
         self.request_stop();
         tokio::select! {
             _ = self.ended.wait_for(|ended| *ended) => return,
             _ = hurry.wait_for(|hurry| *hurry) => {}
             () = tokio::time::sleep(STOP_TIMEOUT) => {
-                tracing::warn!(pid = self.pid, "the broker did not stop in time and is killed");
+                tracing::warn!(pid = self.pid, "the broker did not stop in time; killing it");
             }
         }
         self.kill();
@@ -130,8 +130,8 @@ async fn wait(child: &mut Child, killed: oneshot::Receiver<()>) -> String {
 fn describe(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt as _;
     match (status.code(), status.signal()) {
-        (Some(code), _) => format!("ended with exit code {code}"),
-        (None, Some(signal)) => format!("was ended by signal {signal}"),
+        (Some(code), _) => format!("exited with code {code}"),
+        (None, Some(signal)) => format!("was terminated by signal {signal}"),
         (None, None) => "ended".to_owned(),
     }
 }
@@ -151,7 +151,7 @@ fn open_log(path: &Path) -> Result<std::fs::File, StateError> {
     std::fs::File::options().create(true).append(true).open(path).map_err(failed)
 }
 
-/// The last lines of a broker's log, for people.
+/// The last lines of a broker's log, for display.
 pub(crate) fn log_tail(path: &Path, lines: usize) -> Vec<String> {
     use std::io::{Read as _, Seek as _, SeekFrom};
     const TAIL_BYTES: u64 = 8 * 1024;
@@ -168,26 +168,26 @@ pub(crate) fn log_tail(path: &Path, lines: usize) -> Vec<String> {
     all[all.len().saturating_sub(lines)..].iter().map(|line| (*line).to_owned()).collect()
 }
 
-/// The version of a broker program.
+/// Returns the version of a broker binary.
 ///
 /// # Errors
-/// It can't be run, or says something else than `mqtt-broker VERSION`; in words.
+/// The binary cannot be run, or does not print `mqtt-broker VERSION`.
 pub(crate) async fn version(binary: &Path) -> Result<String, String> {
     let shown = binary.display();
     let output =
         Command::new(binary).arg("--version").stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(Duration::from_secs(10), output)
         .await
-        .map_err(|_| format!("{shown} --version does not end"))?
+        .map_err(|_| format!("{shown} --version timed out"))?
         .map_err(|error| {
             format!(
-                "{shown} can't be run: {error}; build it, or say where it is with --broker-binary"
+                "cannot run {shown}: {error}; build it, or specify its path with --broker-binary"
             )
         })?;
     let text = String::from_utf8_lossy(&output.stdout);
     let words: Vec<&str> = text.split_whitespace().collect();
     match words.as_slice() {
         [name, version, ..] if *name == "mqtt-broker" => Ok((*version).to_owned()),
-        _ => Err(format!("{shown} is no mqtt-broker: --version says {:?}", text.trim())),
+        _ => Err(format!("{shown} is not mqtt-broker: --version printed {:?}", text.trim())),
     }
 }

@@ -1,4 +1,4 @@
-//! The clusters of the local platform, for the operator's metrics. IO: reads the state folder.
+//! Exposes local clusters in the operator's metrics. IO: reads the state directory.
 
 use kube::ResourceExt as _;
 use operator_api::latest::MqttCluster;
@@ -9,9 +9,9 @@ use super::manifest::{Kind, ManifestObject};
 use super::store::Store;
 use crate::metrics::{ClusterSample, Metrics};
 
-/// Has each scrape report the statuses that were last written to `store`.
+/// Registers a metrics source for the statuses in `store`.
 pub(super) fn report(metrics: &Metrics, store: Store) {
-    // This process holds the lock of the state folder, which stands for the Lease.
+    // Holding the state directory's lock is the local equivalent of holding the Lease.
     metrics.leader.set(1);
     let backups = store.clone();
     metrics.report_backups(move || {
@@ -31,7 +31,7 @@ pub(super) fn report(metrics: &Metrics, store: Store) {
     });
 }
 
-/// The authority that the store keeps: what is in force of one from the manifests, or the own one.
+/// The stored CA: the active copy of a user-provided CA, or the generated one.
 fn own_authority(store: &Store, cluster: &MqttCluster) -> Option<Authority> {
     let (names, namespace) = (ClusterNames::new(cluster.name_any()), cluster.namespace()?);
     let in_force = store.secret(&namespace, &names.ca_in_force_secret());

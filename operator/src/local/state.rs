@@ -1,16 +1,16 @@
-//! The state folder: who runs on it, and where things are in it. IO.
+//! The layout and locking of the state directory. IO.
 //!
 //! ```text
-//! lock                         held by the running operator, with its process id
-//! session.json                 what it reads, what it refused, whether it has looked at everything once
+//! lock                         held by the running operator; contains its process ID
+//! session.json                 inputs, manifest errors, and whether the first reconcile is done
 //! piped/manifests.yaml         the manifests from standard input
 //! objects/<namespace>/<kinds>/<name>.json    each object with its status
-//! secrets/<name>/<entry>       each Secret that was made, one file an entry
-//! clusters/<cluster>/          cluster.json (identity, ports), trust anchors, one configuration for each broker
-//! data/<broker>/               what the broker keeps
-//! logs/<broker>.log            what it says
+//! secrets/<name>/<entry>       generated Secrets, one file per entry
+//! clusters/<cluster>/          cluster.json (ID, ports), trust anchors, broker configurations
+//! data/<broker>/               broker data
+//! logs/<broker>.log            broker log
 //! volumes/<claim>/             the archives of MqttBackups with a volume claim
-//! backup-requests/<name>       the newest request to run an MqttBackup now
+//! backup-requests/<name>       the latest request to run an MqttBackup now
 //! ```
 
 use std::fs::File;
@@ -26,37 +26,37 @@ use super::manifest::{Complaint, Inputs};
 const LOCK: &str = "lock";
 const SESSION: &str = "session.json";
 const STOP: &str = "stop-requested";
-/// How often, and after what pause, a lock that is taken is tried again.
+/// Retry count and delay for acquiring the lock.
 const LOCK_ATTEMPTS: u32 = 20;
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
-/// Paths below a state folder.
+/// Paths within a state directory.
 #[derive(Debug, Clone)]
 pub(crate) struct StateDir {
-    /// Absolute: what is printed can be pasted in any folder.
+    /// Absolute, so that printed commands work from any directory.
     absolute: PathBuf,
 }
 
-/// Held while an operator runs on a state folder.
+/// Held while an operator uses a state directory.
 #[derive(Debug)]
 pub(crate) struct StateLock {
     _file: File,
-    /// The folder that the operator before read; `None` where that is not known.
+    /// The previous operator's manifest paths, if known.
     pub(crate) manifests_before: Option<String>,
 }
 
-/// Why the state folder can't be used.
+/// An error accessing the state directory.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StateError {
     #[error(
         "{state} is in use by process {pid}; stop it with `mqtt-operator local down --state {state}`, or use another --state"
     )]
     InUse { state: String, pid: String },
-    #[error("could not {act} {path}: {cause}")]
+    #[error("cannot {act} {path}: {cause}")]
     Io { act: &'static str, path: String, cause: std::io::Error },
 }
 
-/// What the running operator says about itself.
+/// The status that the running operator publishes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Session {
     /// Its process id.
@@ -65,17 +65,17 @@ pub(crate) struct Session {
     pub(crate) manifests: String,
     /// The same paths. Absent before 0.3.0, where `manifests` is one directory.
     pub(crate) inputs: Option<Inputs>,
-    /// Whether every object's status was looked at since it started.
+    /// Whether every object has been reconciled since startup.
     pub(crate) is_started: bool,
-    /// What it refused, and notes.
+    /// Manifest errors and notes.
     pub(crate) complaints: Vec<Complaint>,
 }
 
 impl StateDir {
-    /// A state folder; it need not exist.
+    /// Resolves a state directory, which need not exist.
     ///
     /// # Errors
-    /// The current folder is not known.
+    /// The working directory cannot be determined.
     pub(crate) fn new(path: &Path) -> Result<Self, StateError> {
         let absolute = std::path::absolute(path).map_err(|source| StateError::Io {
             act: "find",
@@ -89,20 +89,20 @@ impl StateDir {
         self.absolute.join(below)
     }
 
-    /// A path as it is told to people.
+    /// Formats a path for display.
     pub(crate) fn shown(&self, below: impl AsRef<Path>) -> String {
         self.path(below).display().to_string()
     }
 
-    /// What is said where nothing runs: where it was looked, and what to do.
+    /// The error message for when no operator is running.
     pub(crate) fn nothing_runs(&self) -> String {
         format!(
-            "nothing runs with state {self}: start it with `mqtt-operator local up -f DIR`, or say with --state or \
-             DUNLIN_STATE where the state folder of what runs is"
+            "no operator is running with state {self}: start it with `mqtt-operator local up -f \
+             DIR`, or select another state directory with --state or DUNLIN_STATE"
         )
     }
 
-    /// Makes the folder (for its owner only) and takes it for this process.
+    /// Creates the directory with owner-only permissions, and locks it.
     ///
     /// # Errors
     /// [`StateError::InUse`] when another process has it; [`StateError::Io`].
@@ -140,23 +140,23 @@ impl StateDir {
         Ok(StateLock { _file: file, manifests_before })
     }
 
-    /// Whether an operator runs on this folder.
+    /// Whether an operator is using this directory.
     pub(crate) fn is_running(&self) -> bool {
         let Ok(file) = File::open(self.path(LOCK)) else { return false };
         matches!(file.try_lock_shared(), Err(std::fs::TryLockError::WouldBlock))
     }
 
-    /// What the operator that runs says about itself; `None` until it says something.
+    /// The running operator's status; `None` until it is published.
     ///
-    /// For a moment after a start the file can still be the one of an earlier process, whose word
-    /// counts no more: what it called Ready was not looked at since.
+    /// Just after startup the file may still belong to an earlier process. It is ignored then,
+    /// because its readiness information is stale.
     pub(crate) fn session(&self) -> Option<Session> {
         let session = self.last_session()?;
         let is_alive = Path::new("/proc").join(session.pid.to_string()).exists();
         is_alive.then_some(session)
     }
 
-    /// The manifests that the operator refuses, in words.
+    /// The errors of rejected manifests.
     pub(crate) fn refusals(&self) -> Vec<String> {
         let complaints = self.session().unwrap_or_default().complaints;
         complaints.iter().filter(|one| one.is_refusal).map(ToString::to_string).collect()
@@ -166,7 +166,7 @@ impl StateDir {
         serde_json::from_slice(&std::fs::read(self.path(SESSION)).ok()?).ok()
     }
 
-    /// Tells what this operator says about itself.
+    /// Publishes this operator's status.
     ///
     /// # Errors
     /// [`StateError::Io`].
@@ -175,7 +175,7 @@ impl StateDir {
         write_private(&self.path(SESSION), &text)
     }
 
-    /// Asks the operator that runs on this folder to stop.
+    /// Asks the operator that uses this directory to stop.
     ///
     /// # Errors
     /// [`StateError::Io`].
@@ -188,7 +188,7 @@ impl StateDir {
     }
 }
 
-/// Takes the lock; whoever only looks whether it is taken holds it for a moment, and is waited for.
+/// Acquires the lock with retries, because processes that probe it hold it briefly.
 fn take(file: &File, mut pause: impl FnMut()) -> Result<(), std::fs::TryLockError> {
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
@@ -205,17 +205,17 @@ impl std::fmt::Display for StateDir {
     }
 }
 
-/// Makes a folder, and those above it, for their owner only.
+/// Creates a directory and its parents with owner-only permissions.
 ///
 /// # Errors
 /// [`StateError::Io`].
 pub(crate) fn make_private_dir(path: &Path) -> Result<(), StateError> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|source| {
-        StateError::Io { act: "make the folder", path: path.display().to_string(), cause: source }
+        StateError::Io { act: "create directory", path: path.display().to_string(), cause: source }
     })
 }
 
-/// Writes a file for its owner only, whole or not at all.
+/// Atomically writes a file with owner-only permissions.
 ///
 /// # Errors
 /// [`StateError::Io`].

@@ -1,6 +1,6 @@
-//! Objects and Secrets in the state folder, in the place of the API server's store. IO.
+//! Stores objects and Secrets in the state directory, in place of an API server. IO.
 //!
-//! What is there already is not written again.
+//! Unchanged content is not rewritten.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -19,11 +19,11 @@ use super::state::{StateDir, StateError, write_private};
 const OBJECTS: &str = "objects";
 const SECRETS: &str = "secrets";
 
-/// The store of one state folder; clones share what they know to be written.
+/// The store of one state directory. Clones share the write cache.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     state: StateDir,
-    /// Hash of what each object's file holds.
+    /// The content hash of each object's file.
     written: Arc<Mutex<HashMap<PathBuf, u64>>>,
 }
 
@@ -32,7 +32,7 @@ impl Store {
         Self { state: state.clone(), written: Arc::default() }
     }
 
-    /// Reads all objects that were in force when the last operator stopped. What can't be read is as if it were not there.
+    /// Loads the objects that the last operator applied, skipping unreadable ones.
     pub(crate) fn load(&self) -> Objects {
         Kind::all().flat_map(|kind| self.load_kind(kind)).collect()
     }
@@ -51,7 +51,7 @@ impl Store {
         objects
     }
 
-    /// Writes an object with its status; `true`: it was not there like this already.
+    /// Writes an object with its status. Returns whether it changed.
     ///
     /// # Errors
     /// [`StateError::Io`].
@@ -70,7 +70,7 @@ impl Store {
         Ok(true)
     }
 
-    /// Reads one object as it was written last; `None` when it is not there or can't be read.
+    /// Reads an object; `None` if it is missing or unreadable.
     pub(crate) fn read<T: serde::de::DeserializeOwned>(&self, identity: &Identity) -> Option<T> {
         serde_json::from_slice(&std::fs::read(self.path(identity)).ok()?).ok()
     }
@@ -92,7 +92,7 @@ impl Store {
         self.write(identity, &object.to_json())
     }
 
-    /// Removes an object; one that is not there is no error.
+    /// Removes an object if it exists.
     pub(crate) fn remove(&self, identity: &Identity) {
         let path = self.path(identity);
         self.written.lock().remove(&path);
@@ -107,7 +107,7 @@ impl Store {
             .join(format!("{}.json", identity.name))
     }
 
-    /// Remembers what a file holds; whether that is another than before.
+    /// Caches a file's content hash. Returns whether it changed.
     fn note(&self, path: &Path, text: &[u8]) -> bool {
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
@@ -115,12 +115,12 @@ impl Store {
         self.written.lock().insert(path.to_owned(), hash) != Some(hash)
     }
 
-    /// What a Secret that was made holds; `None` when there is none.
+    /// Reads a generated Secret, if it exists.
     pub(crate) fn secret(&self, namespace: &str, name: &str) -> Option<SecretData> {
         read_secret(&self.secret_dir(namespace, name))
     }
 
-    /// Writes a Secret, one file an entry, for its owner only; `true`: something in it is new.
+    /// Writes a Secret as one owner-only file per entry. Returns whether it changed.
     ///
     /// # Errors
     /// [`StateError::Io`].
@@ -135,7 +135,7 @@ impl Store {
         if before == *data {
             return Ok(false);
         }
-        // Keys first: who reads a certificate then finds its key.
+        // Write keys first, so that a reader of the certificate finds its key.
         let (keys, others): (Vec<_>, Vec<_>) =
             data.iter().partition(|(key, _)| key.ends_with(".key"));
         for (key, content) in keys.into_iter().chain(others) {
@@ -149,22 +149,22 @@ impl Store {
         Ok(true)
     }
 
-    /// Removes a Secret; one that is not there is no error.
+    /// Removes a Secret if it exists.
     pub(crate) fn remove_secret(&self, namespace: &str, name: &str) {
         let _ = std::fs::remove_dir_all(self.secret_dir(namespace, name));
     }
 
-    /// The folder of a Secret.
+    /// The directory of a Secret.
     pub(crate) fn secret_dir(&self, namespace: &str, name: &str) -> PathBuf {
         self.state.path(SECRETS).join(scoped(namespace, name))
     }
 
-    /// The folder of a Secret as it is told to people.
+    /// The directory of a Secret, for display.
     pub(crate) fn shown_secret_dir(&self, namespace: &str, name: &str) -> String {
         self.state.shown(Path::new(SECRETS).join(scoped(namespace, name)))
     }
 
-    /// Names of all Secrets that were made, with their namespaces, sorted.
+    /// The namespaces and names of all generated Secrets, sorted.
     pub(crate) fn secret_names(&self) -> Vec<(String, String)> {
         let folders = entries(&self.state.path(SECRETS));
         let names = folders.iter().filter_map(|folder| {
@@ -178,7 +178,7 @@ impl Store {
     }
 }
 
-/// A Secret that is a folder with one file for each entry.
+/// Reads a Secret from a directory with one file per entry.
 pub(crate) fn read_secret(folder: &Path) -> Option<SecretData> {
     if !folder.is_dir() {
         return None;
@@ -191,7 +191,7 @@ pub(crate) fn read_secret(folder: &Path) -> Option<SecretData> {
     Some(data.collect())
 }
 
-/// Secrets of manifests are not kept: they are read again with the folder.
+/// Secrets from manifests are not stored, but reloaded from their files.
 fn parse(kind: Kind, text: &[u8]) -> Option<ManifestObject> {
     let json = || serde_json::from_slice::<serde_json::Value>(text).ok();
     ManifestObject::parse(kind, json()?)?.ok().or_else(|| {
@@ -213,7 +213,7 @@ fn insert(objects: &mut Objects, kind: Kind, object: ManifestObject) {
     objects.insert(Identity { kind, namespace, name }, Stored { object, source });
 }
 
-/// What is in a folder, sorted; nothing when it is not there.
+/// A directory's entries, sorted; empty if it does not exist.
 pub(crate) fn entries(folder: &Path) -> Vec<PathBuf> {
     let Ok(listing) = std::fs::read_dir(folder) else { return Vec::new() };
     let mut paths: Vec<PathBuf> = listing.flatten().map(|entry| entry.path()).collect();

@@ -1,4 +1,5 @@
-//! `mqtt-operator local up`: reads the manifests, runs a task for each cluster, follows edits, and ends in order. IO.
+//! `mqtt-operator local up`: reads the manifests, runs a task per cluster, applies edits, and shuts
+//! down gracefully. IO.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -27,15 +28,15 @@ use crate::args::UpArgs;
 use crate::health::{self, Readiness};
 use crate::metrics::Metrics;
 
-/// Wishes that a cluster's task has not taken yet.
+/// Capacity of a cluster task's update channel.
 const WISHES_MAX: usize = 8;
-/// How often it is looked whether `local down` was called.
+/// Polling interval for `local down` requests.
 const LOOK_FOR_STOP: Duration = Duration::from_millis(100);
 
-/// Runs until a signal or `local down`; then stops the brokers.
+/// Runs until a signal or `local down`, then stops the brokers.
 ///
 /// # Errors
-/// The folder or the broker program can't be used, or the state folder is in use: in words, with what to change.
+/// The manifests or the broker binary are unusable, or the state directory is in use.
 pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     let (mut inputs, piped) = Inputs::open(&args.manifests)?;
     let client_address = ClientAddress::new(args.client_address).map_err(anyhow::Error::msg)?;
@@ -44,7 +45,7 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     let lock = state.lock()?;
     let binary = binary(args.broker_binary.as_deref())?;
     let version = process::version(&binary).await.map_err(anyhow::Error::msg)?;
-    let metrics = Metrics::new().context("make the metrics")?;
+    let metrics = Metrics::new().context("cannot register the metrics")?;
     let readiness = Readiness::default();
     if let Some(listen) = args.http_listen {
         tokio::spawn(health::serve(listen, metrics.clone(), readiness.clone()));
@@ -80,23 +81,23 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     Up::new(platform, folder).run(readiness).await
 }
 
-/// The broker program: the one that was named, or the one beside this program.
+/// The specified broker binary, or the one next to this executable.
 fn binary(named: Option<&Path>) -> anyhow::Result<PathBuf> {
     if let Some(named) = named {
         anyhow::ensure!(named.is_file(), "--broker-binary {} is not a file", named.display());
         return Ok(std::path::absolute(named)?);
     }
-    let own = std::env::current_exe().context("find this program's own path")?;
+    let own = std::env::current_exe().context("cannot determine the path of this executable")?;
     let beside = own.with_file_name("mqtt-broker");
     anyhow::ensure!(
         beside.is_file(),
-        "there is no mqtt-broker beside this program ({}): build it, or say where it is with --broker-binary",
+        "mqtt-broker not found next to this binary ({}): build it, or specify its path with --broker-binary",
         beside.display()
     );
     Ok(beside)
 }
 
-/// Ends at a time; never, where there is none.
+/// Sleeps until `at`, or forever if it is `None`.
 async fn until(at: Option<Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at.into()).await,
@@ -112,15 +113,15 @@ struct Up {
     tasks: JoinSet<Identity>,
     clusters: HashMap<Identity, Running>,
     started: (mpsc::Sender<()>, mpsc::Receiver<()>),
-    /// Tasks that have looked at everything once.
+    /// The number of tasks that have completed their first reconcile.
     passes: usize,
     tasks_ever: usize,
     hurry: watch::Sender<bool>,
     session: Session,
     statuses: BTreeMap<Identity, Statuses>,
-    /// When the folder is read again since something in it is missing.
+    /// When to reload the manifests to confirm a deletion.
     again_at: Option<Instant>,
-    /// A task has ended by itself, which none does.
+    /// Whether a task has exited unexpectedly.
     is_faulty: bool,
 }
 
@@ -158,7 +159,7 @@ impl Up {
         }
     }
 
-    /// Reads the folder and tells the tasks what changed.
+    /// Reloads the manifests and sends the changes to the tasks.
     fn read(&mut self) {
         let noticed = Instant::now();
         let reading = self.folder.read(&self.objects, Timestamp::now());
@@ -170,7 +171,7 @@ impl Up {
         }
         let is_repaired = !self.complaints.is_empty() && reading.complaints.is_empty();
         if is_repaired {
-            self.platform.console.step("manifests", "nothing is wrong with them any more");
+            self.platform.console.step("manifests", "all errors are resolved");
         }
         let is_first = self.tasks_ever == 0 && self.complaints.is_empty();
         self.complaints = reading.complaints;
@@ -191,15 +192,15 @@ impl Up {
         }
     }
 
-    /// Starts, tells and ends tasks.
+    /// Starts, updates and stops cluster tasks.
     fn apply(&mut self, edits: Vec<(Identity, Option<String>, Edit)>, noticed: Instant) {
-        // Any cluster may be founded from an MqttBackup, and no broker enforces one.
+        // Any cluster may be restored from an MqttBackup, and brokers do not enforce MqttBackups.
         let (of_backups, edits): (Vec<_>, Vec<_>) =
             edits.into_iter().partition(|(identity, ..)| identity.kind == Kind::Backup);
         for (identity, _, edit) in &edits {
             if edit.verb == "deleted" {
                 self.platform.store.remove(identity);
-                // One of the same name is another object.
+                // A recreated object must not inherit the status.
                 self.statuses.remove(identity);
             }
         }
@@ -209,7 +210,7 @@ impl Up {
             let stays = wanted.contains(identity);
             if !stays {
                 let _ = running.stop.send(true);
-                let text = "deleted: its brokers are stopped; data, keys and passwords stay in the state folder";
+                let text = "deleted: stopping its brokers; data, keys and passwords remain in the state directory";
                 self.platform.console.step(&scoped(&identity.namespace, &identity.name), text);
             }
             stays
@@ -228,7 +229,7 @@ impl Up {
             let Some(desired) = self.desired(cluster, own, noticed) else { continue };
             self.hand_over(cluster, desired);
         }
-        // Only now: a task that missed the status before it was told would run the backup as a new one.
+        // After notifying the tasks, which would otherwise run a backup without a status as new.
         for (identity, ..) in of_backups.iter().filter(|(_, _, edit)| edit.verb == "deleted") {
             self.platform.store.remove(identity);
         }
@@ -238,7 +239,7 @@ impl Up {
     fn hand_over(&mut self, cluster: &Identity, desired: Desired) {
         if let Some(running) = self.clusters.get(cluster) {
             if let Err(error) = running.wishes.try_send(desired) {
-                // Not lost: the next change, or the next look, brings everything again.
+                // Nothing is lost: the next update contains the full desired state.
                 tracing::warn!(%cluster, %error, "the cluster's task is behind");
             }
             return;
@@ -303,7 +304,7 @@ impl Up {
         Some(desired)
     }
 
-    /// Users and rules of clusters that don't exist.
+    /// Rejects objects whose cluster does not exist.
     fn refuse_homeless(&mut self) {
         for (identity, stored) in &self.objects {
             let Some(cluster) = stored.object.cluster() else { continue };
@@ -316,7 +317,7 @@ impl Up {
                 continue;
             }
             let problem = Problem::unknown_cluster(cluster);
-            let text = format!("{identity} is not in force: {problem}");
+            let text = format!("{identity} is not applied: {problem}");
             if super::homeless::write(&self.platform.store, identity, &stored.object, &problem) {
                 self.platform.console.step("manifests", &text);
             }
@@ -327,7 +328,7 @@ impl Up {
         self.session.complaints.clone_from(&self.complaints);
         self.session.is_started = self.passes >= self.tasks_ever;
         if let Err(error) = self.platform.state.set_session(&self.session) {
-            tracing::error!(%error, "session.json was not written");
+            tracing::error!(%error, "cannot write session.json");
         }
     }
 
@@ -335,7 +336,7 @@ impl Up {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let mut watch = FolderWatch::new(self.platform.inputs.paths());
-        // Only now: brokers start, and no signal or edit may be missed.
+        // This starts brokers, so signal handlers and the watcher must already be in place.
         self.read();
         let mut look = tokio::time::interval(LOOK_FOR_STOP);
         loop {
@@ -360,7 +361,7 @@ impl Up {
                 break;
             }
         }
-        self.platform.console.step("local up", "stopping the brokers; once more Ctrl-C hurries");
+        self.platform.console.step("local up", "stopping the brokers; press Ctrl-C again to force");
         for running in self.clusters.values() {
             let _ = running.stop.send(true);
         }
@@ -376,13 +377,13 @@ impl Up {
         }
         let text = format!("stopped; everything is kept in {}", self.platform.state);
         self.platform.console.step("local up", &text);
-        anyhow::ensure!(!self.is_faulty, "a cluster's task has ended by itself");
+        anyhow::ensure!(!self.is_faulty, "a cluster's task exited unexpectedly");
         Ok(())
     }
 
     fn ended(&mut self, ended: Result<Identity, tokio::task::JoinError>) {
         match ended {
-            // One that was deleted and created again meanwhile has another task.
+            // A cluster that was deleted and recreated in the meantime has a new task.
             Ok(identity) => {
                 let is_over = self.clusters.get(&identity).is_none_or(|r| r.wishes.is_closed());
                 if is_over {
@@ -390,9 +391,7 @@ impl Up {
                 }
             }
             Err(error) => {
-                self.platform
-                    .console
-                    .step("local up", &format!("a fault of this program: {error}"));
+                self.platform.console.step("local up", &format!("internal error: {error}"));
                 self.is_faulty = true;
             }
         }

@@ -1,7 +1,7 @@
-//! Notices changes in the folder of manifests. IO.
+//! Watches manifests for changes. IO.
 //!
-//! The kernel reports most changes. A look every two seconds finds the others: those on some network and container
-//! file systems, behind symbolic links, and in a folder that has replaced the watched one.
+//! The kernel reports most changes. Polling every two seconds finds the rest: on some network and
+//! container file systems, behind symbolic links, and in a replaced directory.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,11 +11,11 @@ use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Reports that wait; more would say nothing new.
+/// One pending notification is enough.
 const CHANGES_MAX: usize = 1;
-/// How long after a change its neighbours are waited for: editors write in several steps.
+/// Debounce delay, because editors write in several steps.
 const SETTLE: Duration = Duration::from_millis(10);
-/// The time between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_secs(2);
 
 /// Path, modification time and size of each file.
@@ -26,11 +26,11 @@ type Listing = BTreeSet<(PathBuf, Option<SystemTime>, u64)>;
 pub(crate) struct FolderWatch {
     paths: Vec<PathBuf>,
     told: mpsc::Receiver<()>,
-    /// A change was noticed and its neighbours are waited for.
+    /// Whether a change is being debounced.
     is_settling: bool,
-    /// A field, because callers cancel their wait more often than a look is due.
+    /// Stored, because callers cancel their wait more often than the polling interval.
     look_at: Instant,
-    /// The folder at the last change.
+    /// The listing at the last change.
     seen: Listing,
     watcher: Option<RecommendedWatcher>,
 }
@@ -48,7 +48,7 @@ impl FolderWatch {
                     || !(event.need_rescan() || event.paths.iter().any(&is_watched))
             });
             if !is_unrelated {
-                // Full: a change is told already.
+                // If the channel is full, a notification is already pending.
                 let _ = tell.try_send(());
             }
         });
@@ -73,7 +73,7 @@ impl FolderWatch {
             == 0
     }
 
-    /// Ends when the folder should be read again. Cancel-safe: a noticed change is not forgotten.
+    /// Waits until the manifests should be reloaded. Cancel-safe: no change is lost.
     pub(crate) async fn changed(&mut self) {
         while !self.is_settling {
             tokio::select! {

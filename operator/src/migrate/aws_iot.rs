@@ -1,4 +1,4 @@
-//! `mqtt-operator import` for policies of AWS IoT Core. IO.
+//! `mqtt-operator import` for AWS IoT Core policies. IO.
 
 use std::fs::{self, File};
 use std::io::Read as _;
@@ -11,12 +11,12 @@ use operator_mosquitto::Difference;
 use super::{manifests, output};
 use crate::shell::quoted;
 
-/// The longest file. A policy has a few kilobytes.
+/// Maximum file size. A policy is a few kilobytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
-/// Items of one difference that a refusal names.
+/// Maximum items per difference in an error message.
 const NAMED_ITEMS_MAX: usize = 5;
 
-/// What the command line says.
+/// The command-line options.
 pub(super) struct Request<'a> {
     pub(super) source: &'a Path,
     pub(super) devices: Option<&'a Path>,
@@ -26,7 +26,7 @@ pub(super) struct Request<'a> {
     pub(super) accepts_wider: bool,
 }
 
-/// Whether `source` is a policy, or a folder with one and without a `mosquitto.conf`.
+/// Whether `source` is a policy, or a directory with a policy and no `mosquitto.conf`.
 pub(super) fn is_source(source: &Path) -> bool {
     let holds_one = |path: &PathBuf| path.is_file() && read(path).is_ok_and(|one| is_policy(&one));
     !source.join("mosquitto.conf").exists() && paths(source).is_ok_and(|p| p.iter().any(holds_one))
@@ -34,7 +34,7 @@ pub(super) fn is_source(source: &Path) -> bool {
 
 /// Imports, and returns the text to print.
 pub(super) fn run(request: &Request<'_>) -> Result<String> {
-    let cluster = request.cluster.context("name the MqttCluster that gets the rights: --name")?;
+    let cluster = request.cluster.context("specify the target MqttCluster with --name")?;
     let mut paths = paths(request.source)?;
     let list = request.devices.and_then(|path| path.canonicalize().ok());
     paths.retain(|path| list.is_none() || path.canonicalize().ok() != list);
@@ -44,7 +44,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
     let files: Vec<_> = found.iter().map(|(name, content)| PolicyFile { name, content }).collect();
     let devices = request.devices.map(|path| {
         let name = path.display().to_string();
-        fs::read(path).with_context(|| format!("read {name}")).map(|content| (name, content))
+        fs::read(path).with_context(|| format!("cannot read {name}")).map(|content| (name, content))
     });
     let devices = devices.transpose()?;
     let devices = devices.as_ref().map(|(name, content)| PolicyFile { name, content });
@@ -52,16 +52,17 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
     let wider = report.list(Difference::Wider, NAMED_ITEMS_MAX);
     ensure!(
         wider.is_empty() || request.accepts_wider,
-        "no MqttAcl can keep these limits of the policies:\n\n{wider}\nNothing was written. \
-         If you accept that, add --accept-wider"
+        "an MqttAcl cannot express these policy restrictions:\n\n\
+         {wider}\n\
+         Nothing was written. To import without them, add --accept-wider"
     );
     for acl in &mut acls {
         acl.metadata.namespace = request.namespace.map(str::to_owned);
     }
     let steps = format!(
         "1. `kubectl apply -f {}`\n\
-         2. Give the {} the groups of their policies, by `groups` of a source of identity or \
-         of an MqttUser: {}\n",
+         2. Assign the {} to their policies' groups, using `groups` in an identity provider or an \
+         MqttUser: {}\n",
         quoted(&request.output.to_string_lossy()),
         if devices.is_some() { "devices that are not in the list" } else { "devices" },
         groups.join(", "),
@@ -69,7 +70,7 @@ pub(super) fn run(request: &Request<'_>) -> Result<String> {
     output::write(request.output, vec![("acls.yaml", manifests::yaml(&acls)?)], &report, &steps)
 }
 
-/// The file itself, or the `.json` files of a folder.
+/// The file itself, or the `.json` files in a directory.
 fn paths(source: &Path) -> Result<Vec<PathBuf>> {
     manifests::files(source, |name| name.to_ascii_lowercase().ends_with(".json"))
 }
@@ -78,8 +79,8 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     let mut content = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content))
-        .with_context(|| format!("read {}", path.display()))?;
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let is_short = content.len() as u64 <= FILE_BYTES_MAX;
-    ensure!(is_short, "{} has more than 1 MiB, so it is no policy", path.display());
+    ensure!(is_short, "{} has more than 1 MiB, which is too large for a policy", path.display());
     Ok(content)
 }

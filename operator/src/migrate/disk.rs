@@ -1,4 +1,4 @@
-//! Finds Mosquitto's files, also in a copy in which the configured paths don't exist. IO.
+//! Locates Mosquitto's files, even in a copied tree where the configured paths don't exist. IO.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -10,9 +10,9 @@ use broker_mosquitto::Source;
 use operator_mosquitto::Files;
 
 const CONF: &str = "mosquitto.conf";
-/// The places of `mosquitto.conf` below a given folder.
+/// Subdirectories searched for `mosquitto.conf`.
 const CONF_FOLDERS: [&str; 5] = ["", "config", "mosquitto", "mosquitto/config", "etc/mosquitto"];
-/// A configuration in one of these folders is no copy.
+/// A configuration in one of these directories is a live installation, not a copy.
 const INSTALLED: [&str; 4] = [
     "/etc/mosquitto",
     "/mosquitto/config",
@@ -25,25 +25,25 @@ pub(super) struct Disk {
     pub(super) main: String,
     /// The files that were read.
     pub(super) used: BTreeSet<PathBuf>,
-    /// The folder of `main`.
+    /// The directory of `main`.
     folder: PathBuf,
-    /// The top of the copy.
+    /// The root of the copied tree.
     root: PathBuf,
-    /// Whether absolute paths are those of this machine. For a copy they may be another Mosquitto's.
+    /// Whether absolute paths are local. In a copy, they could point to another installation.
     is_in_place: bool,
-    /// Paths from the command line, which mean what they say.
+    /// Paths from the command line, which are used verbatim.
     given: Vec<PathBuf>,
 }
 
 impl Disk {
     pub(super) fn open(source: &Path, database: Option<&Path>, is_in_place: bool) -> Result<Self> {
         for path in database.into_iter().chain([source]) {
-            path.metadata().with_context(|| format!("read {}", path.display()))?;
+            path.metadata().with_context(|| format!("cannot read {}", path.display()))?;
         }
         let places = CONF_FOLDERS.iter().map(|folder| source.join(folder).join(CONF));
         let main = places.chain([source.to_owned()]).find(|path| path.is_file());
         let main = main.with_context(|| {
-            format!("{} has no {CONF}: name the configuration file itself", source.display())
+            format!("{} has no {CONF}: specify the configuration file itself", source.display())
         })?;
         let folder = std::path::absolute(&main)?.with_file_name("").canonicalize()?;
         let top = if source.is_dir() { source.canonicalize()? } else { folder.clone() };
@@ -59,7 +59,7 @@ impl Disk {
         })
     }
 
-    /// The longest end of the path that exists in the copy; else its last name one folder down.
+    /// Finds the longest path suffix that exists in the copy, or the file name in a subdirectory.
     fn locate(&self, written: &str) -> Result<Option<PathBuf>, String> {
         let path = PathBuf::from(written.replace('\\', "/"));
         let is_here = path.is_absolute() && (self.is_in_place || path.starts_with(&self.root));
@@ -77,7 +77,7 @@ impl Disk {
         let mut found = places.filter(|place| place.exists());
         match (found.next(), found.next()) {
             (Some(one), Some(other)) => Err(format!(
-                "it may be {} or {}: copy the right one beside {CONF}",
+                "it may be {} or {}: copy the correct file next to {CONF}",
                 one.display(),
                 other.display()
             )),
@@ -89,7 +89,7 @@ impl Disk {
         match self.is_in_place {
             true => "it does not exist: correct the path".to_owned(),
             false => format!(
-                "it is not in {}: copy it there, or add --in-place if the path is one of this machine",
+                "it is not in {}: copy it there, or add --in-place if the path is local",
                 self.root.display()
             ),
         }
@@ -100,7 +100,7 @@ impl Files for Disk {
     fn bytes(&mut self, path: &str) -> Result<Option<Vec<u8>>, String> {
         let Some(path) = self.locate(path)? else { return Ok(None) };
         if !path.is_file() {
-            return Err(format!("{} is no regular file", path.display()));
+            return Err(format!("{} is not a regular file", path.display()));
         }
         let bytes = super::read(&path).map_err(|error| format!("{error:#}"))?;
         self.used.insert(path);
@@ -121,7 +121,7 @@ impl Source for Disk {
         names.map_err(|error| error.to_string())
     }
 
-    /// The names are another machine's, so nobody is asked. Only loopback makes a difference.
+    /// No DNS lookup: the names belong to another host, and only loopback affects the import.
     fn resolve(&mut self, host: &str) -> Result<IpAddr, String> {
         Ok(if host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::BROADCAST }.into())
     }

@@ -1,4 +1,4 @@
-//! `mqtt-operator export`. IO.
+//! `mqtt-operator export`: converts manifests and a backup to Mosquitto files. IO.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,7 @@ use crate::backup::archive;
 use crate::backup::keys::PrivateKeys;
 
 const PLUGIN: &str = "mosquitto_dynamic_security.so";
-/// The folders in which distributions install it. The first is that of the Docker image.
+/// Where distributions install the plugin. The first is the Docker image's directory.
 const PLUGIN_FOLDERS: [&str; 5] = [
     "/usr/lib",
     "/usr/lib64",
@@ -29,10 +29,10 @@ const PLUGIN_FOLDERS: [&str; 5] = [
 /// `mqtt-operator export`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ExportArgs {
-    /// Manifests with their Secrets: folders, files, or - for the output of `kubectl get -o yaml`.
+    /// Manifests with their Secrets: directories, files, or - for `kubectl get -o yaml` output.
     #[arg(value_name = "DIR-or-FILE", required = true)]
     sources: Vec<PathBuf>,
-    /// The folder to write. It must be new or empty.
+    /// The output directory. It must be new or empty.
     #[arg(short, long, value_name = "DIR", default_value = "exported")]
     output: PathBuf,
     /// The MqttCluster, as NAME or NAMESPACE/NAME, if the manifests have several.
@@ -41,16 +41,16 @@ pub struct ExportArgs {
     /// A backup of the cluster, to write mosquitto.db from.
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// A file of age-keygen with the private key of an encrypted backup. Can be repeated.
+    /// An age-keygen private key file for an encrypted backup. May be repeated.
     #[arg(long, value_name = "FILE", requires = "backup")]
     key_file: Vec<PathBuf>,
-    /// The folder in which Mosquitto will find the files. Default: the output folder.
+    /// The directory from which Mosquitto will read the files. Default: the output directory.
     #[arg(long, value_name = "DIR")]
     prefix: Option<PathBuf>,
-    /// Write a dynamic-security file even if password and ACL files can hold the rights.
+    /// Write a dynamic-security file even if password and ACL files would suffice.
     #[arg(long)]
     dynamic_security: bool,
-    /// The path of the dynamic-security plugin. Default: that of this machine, or of the Docker image.
+    /// The dynamic-security plugin's path. Default: the local plugin, or the Docker image's.
     #[arg(long, value_name = "FILE")]
     plugin: Option<PathBuf>,
 }
@@ -82,12 +82,13 @@ impl ExportArgs {
         };
         let Exported { files, mut report } = export(&manifests, &options)?;
         if let Some(cluster) = foreign {
-            let text = "The backup is of another cluster. Its messages and sessions are exported, but not its keys and passwords";
+            let text = "The backup belongs to another cluster. Its messages and sessions are \
+                exported, but not its keys and passwords";
             report.about(Difference::Gap, text, cluster);
         }
         let prefix = prefix.display();
         let steps = format!(
-            "1. Give the files to the user that Mosquitto runs as: `chown -R mosquitto {prefix}`\n\
+            "1. Make the Mosquitto user the owner of the files: `chown -R mosquitto {prefix}`\n\
              2. `mosquitto -c {prefix}/mosquitto.conf`\n"
         );
         output::write(&self.output, files.into_iter().collect(), &report, &steps)
@@ -105,8 +106,7 @@ async fn open(file: Vec<u8>, keys: &PrivateKeys) -> Result<(Option<Identities>, 
     Ok((identities, reader.finish()?.1))
 }
 
-/// Adds the Secrets that the manifests lack. The error is the name of the archive's cluster, if that
-/// is another one.
+/// Adds Secrets missing from the manifests. For another cluster's archive, fails with its name.
 fn add_secrets(manifests: &mut Manifests, identities: Identities) -> Result<(), String> {
     let Manifests { cluster, users, secrets, .. } = manifests;
     let (namespace, name) = identities.cluster.split_once('/').unwrap_or_default();
@@ -115,7 +115,7 @@ fn add_secrets(manifests: &mut Manifests, identities: Identities) -> Result<(), 
     }
     let given = cluster.spec.tls.authority.secret_name.clone();
     let authority = given.unwrap_or_else(|| ClusterNames::new(name).ca_secret());
-    // Below one CA that the user brings, only the archive has the intermediates.
+    // With a single user-provided CA, only the archive contains the intermediates.
     if secrets.get(&authority).is_some_and(|given| !given.contains_key("root.crt")) {
         secrets.insert(authority.clone(), identities.authority());
     }

@@ -1,4 +1,4 @@
-//! `mqtt-operator import`. IO.
+//! `mqtt-operator import`: converts Mosquitto files or AWS IoT Core policies to manifests. IO.
 
 use std::path::PathBuf;
 
@@ -15,44 +15,44 @@ const BACKUP: &str = "state.backup";
 /// `mqtt-operator import`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct ImportArgs {
-    /// mosquitto.conf or a folder with it; or one password, ACL, dynamic-security or mosquitto.db file.
-    /// Or a policy of AWS IoT Core, or a folder of them.
+    /// mosquitto.conf or its directory; a password, ACL, dynamic-security or mosquitto.db file; or
+    /// an AWS IoT Core policy file or directory.
     #[arg(value_name = "DIR-or-FILE")]
     source: PathBuf,
-    /// The folder to write. It must be new or empty.
+    /// The output directory. It must be new or empty.
     #[arg(short, long, value_name = "DIR", default_value = "imported")]
     output: PathBuf,
     /// The name of the MqttCluster. Default for Mosquitto's files: mosquitto.
     #[arg(long)]
     name: Option<String>,
-    /// The namespace of the objects. Default: they name none.
+    /// The namespace of the objects. Default: unset.
     #[arg(short, long, value_parser = namespace)]
     namespace: Option<String>,
-    /// How many brokers: 1, or 3 to 15.
+    /// The number of brokers: 1, or 3 to 15.
     #[arg(long, value_name = "COUNT", default_value_t = 3)]
     replicas: i32,
     /// The mosquitto.db to read, in place of the configured one.
     #[arg(long, value_name = "FILE")]
     database: Option<PathBuf>,
-    /// Leave retained messages and sessions behind.
+    /// Don't import retained messages and sessions.
     #[arg(long, conflicts_with = "database")]
     without_database: bool,
-    /// Take absolute paths as they are, and not as paths of the machine that the folder was copied from.
+    /// Resolve absolute paths on this machine instead of within the copied directory.
     #[arg(long)]
     in_place: bool,
-    /// The key of the certificate authority that the devices trust. With it, they trust the cluster too.
+    /// The private key of the CA that the devices trust, so that they also trust the cluster.
     #[arg(long, value_name = "FILE")]
     ca_key: Option<PathBuf>,
-    /// That authority's certificate. Default: the listeners' cafile.
+    /// That CA's certificate. Default: the listeners' cafile.
     #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_certificate: Option<PathBuf>,
-    /// Read the source as policies of AWS IoT Core, even if it doesn't look like that.
+    /// Treat the source as AWS IoT Core policies, skipping format detection.
     #[arg(long)]
     aws_iot: bool,
-    /// Import policies of AWS IoT Core although some of their limits are lost.
+    /// Import AWS IoT Core policies even if some of their restrictions are lost.
     #[arg(long)]
     accept_wider: bool,
-    /// For policies of AWS IoT Core: a JSON list of devices, with their policies, certificates and things.
+    /// For AWS IoT Core: a JSON list of devices with their policies, certificates and things.
     #[arg(long, value_name = "FILE")]
     devices: Option<PathBuf>,
 }
@@ -60,7 +60,7 @@ pub struct ImportArgs {
 fn namespace(text: &str) -> Result<String, &'static str> {
     let is_plain = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     let is_name = is_plain && (1..=63).contains(&text.len()) && text.trim_matches('-') == text;
-    is_name.then(|| text.to_owned()).ok_or("write at most 63 lower-case letters, digits and -")
+    is_name.then(|| text.to_owned()).ok_or("must be at most 63 lower-case letters, digits and -")
 }
 
 impl ImportArgs {
@@ -105,7 +105,7 @@ impl ImportArgs {
     fn run_aws_iot(&self) -> Result<String> {
         ensure!(
             self.database.is_none() && self.ca_key.is_none(),
-            "--database and --ca-key are for Mosquitto's files, not for policies of AWS IoT Core"
+            "--database and --ca-key are for Mosquitto's files, not for AWS IoT Core policies"
         );
         if let Some(name) = &self.name {
             namespace(name).map_err(|advice| anyhow::anyhow!("--name {name:?}: {advice}"))?;
@@ -130,7 +130,7 @@ impl ImportArgs {
                 self.namespace.as_ref().map(|own| format!(" -n {own}")).unwrap_or_default();
             let restore = format!("restore {} -f {folder}/{BACKUP}{namespace}", self.name());
             steps += &format!(
-                "2. Wait until all objects are applied and the cluster says BackupAwaited.\n\
+                "2. Wait until all objects are applied and the cluster reports BackupAwaited.\n\
                  3. `kubectl mqtt {restore}`, or on this machine `mqtt-operator ctl {restore}`\n"
             );
         }

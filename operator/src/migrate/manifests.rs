@@ -1,4 +1,4 @@
-//! Manifests as YAML, in both directions. IO.
+//! Reads and writes YAML manifests for import and export. IO.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-/// The fields of an MqttCluster that an import decides. The others keep following their defaults.
+/// The MqttCluster fields that an import sets. The others keep their defaults.
 const CLUSTER_FIELDS: [&str; 9] = [
     "version",
     "replicas",
@@ -28,7 +28,7 @@ const CLUSTER_FIELDS: [&str; 9] = [
     "brokerConfig",
 ];
 
-/// The files of an import. `kubectl apply` takes them by name, so rules and Secrets come before users.
+/// Renders the import's files. `kubectl apply` sorts by name, so ACLs and Secrets precede users.
 pub(super) fn render(manifests: &Manifests) -> Result<Vec<(&'static str, Vec<u8>)>> {
     let mut cluster = json!(manifests.cluster);
     if let Some(spec) = cluster["spec"].as_object_mut() {
@@ -63,14 +63,14 @@ pub(super) fn yaml(objects: impl IntoIterator<Item = impl Serialize>) -> Result<
     Ok(text.into())
 }
 
-/// Objects by kind, namespace and name. The namespace is empty if the object names none.
+/// Objects by kind, namespace and name. An unset namespace is empty.
 type Objects = BTreeMap<[String; 3], Value>;
 
-/// Reads one cluster, with the objects of its namespace and those that name none.
+/// Reads one cluster, plus the objects in its namespace or without a namespace.
 pub(super) fn read(sources: &[PathBuf], wanted: Option<&str>) -> Result<Manifests> {
     let mut objects = Objects::new();
     for path in crate::manifest_files::expand(sources)? {
-        add(&path, &mut objects).with_context(|| format!("read {}", path.display()))?;
+        add(&path, &mut objects).with_context(|| format!("cannot read {}", path.display()))?;
     }
     let clusters = || objects.iter().filter(|([kind, ..], _)| kind == "MqttCluster");
     let full = |[_, namespace, name]: &[String; 3]| {
@@ -121,14 +121,15 @@ fn typed<T: DeserializeOwned>(([kind, _, name], object): (&[String; 3], &Value))
     T::deserialize(object).with_context(|| format!("{kind} {name}"))
 }
 
-/// The file itself, or the files of a folder that are not hidden and whose names are `wanted`.
+/// The file itself, or a directory's non-hidden files whose names satisfy `wanted`.
 pub(super) fn files(source: &Path, wanted: fn(&str) -> bool) -> Result<Vec<PathBuf>> {
     if !source.is_dir() {
         return Ok(vec![source.to_owned()]);
     }
     let listed =
         std::fs::read_dir(source).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
-    let mut paths: Vec<PathBuf> = listed.with_context(|| format!("read {}", source.display()))?;
+    let mut paths: Vec<PathBuf> =
+        listed.with_context(|| format!("cannot read {}", source.display()))?;
     paths.retain(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         !name.starts_with('.') && wanted(&name)

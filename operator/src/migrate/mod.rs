@@ -1,4 +1,5 @@
-//! `mqtt-operator import` and `export`: the files around `operator-mosquitto` and `operator-aws-iot`. IO.
+//! `mqtt-operator import` and `export`: file handling for `operator-mosquitto` and
+//! `operator-aws-iot`. IO.
 
 mod aws_iot;
 mod disk;
@@ -10,7 +11,7 @@ mod output;
 pub use export::ExportArgs;
 pub use import::ImportArgs;
 
-/// The bytes of a file that the command line names.
+/// Reads a file specified on the command line.
 fn read(path: &std::path::Path) -> anyhow::Result<Vec<u8>> {
-    anyhow::Context::with_context(std::fs::read(path), || format!("read {}", path.display()))
+    anyhow::Context::with_context(std::fs::read(path), || format!("cannot read {}", path.display()))
 }

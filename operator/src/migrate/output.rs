@@ -1,4 +1,4 @@
-//! The folder that a command writes. It is written whole or not at all, and overwrites nothing. IO.
+//! Writes the output directory. Never overwrites files or leaves partial output. IO.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
@@ -9,10 +9,10 @@ use anyhow::{Context as _, Result, ensure};
 use operator_mosquitto::Report;
 
 const REPORT: &str = "report.md";
-/// Items of one difference that are printed. The file has all.
+/// Maximum items printed per difference. The report file lists all.
 const PRINTED_ITEMS_MAX: usize = 5;
 
-/// Writes the files and the report for their owner only. Returns the text to print.
+/// Writes the files and the report with owner-only permissions. Returns the text to print.
 pub(super) fn write(
     folder: &Path,
     mut files: Vec<(&str, Vec<u8>)>,
@@ -21,14 +21,15 @@ pub(super) fn write(
 ) -> Result<String> {
     let shown = folder.display();
     let is_free = fs::read_dir(folder).map_or(!folder.exists(), |mut all| all.next().is_none());
-    ensure!(is_free, "{shown} exists and is no empty folder: name another one with --output");
+    ensure!(is_free, "{shown} exists and is not an empty directory: choose another with --output");
     let text = |items_max| format!("{}## Next steps\n\n{steps}", report.render(items_max));
     files.push((REPORT, text(usize::MAX).into()));
     let mut created = Vec::new();
     if let Err(error) = create(folder, &files, &mut created) {
-        // Half of the rules could allow more than all of them.
+        // A partial set of ACLs could allow more than the full set.
         created.iter().for_each(|path| drop(fs::remove_file(path)));
-        return Err(error).context(format!("write {shown} (--output names another folder)"));
+        return Err(error)
+            .context(format!("cannot write {shown} (choose another directory with --output)"));
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     Ok(format!("{}\nWritten to {shown}: {}\n", text(PRINTED_ITEMS_MAX), names.join(", ")))

@@ -1,4 +1,4 @@
-//! Asks brokers for the moves that even their load, the same on both platforms. IO; decides nothing.
+//! Sends client rebalancing requests to brokers, on both platforms. IO; makes no decisions.
 
 use operator_core::balance::{Decision, Situation};
 
@@ -17,7 +17,7 @@ pub(crate) async fn even_out(
             Err(problem) => Err(problem),
         };
         if let Err(problem) = asked {
-            tracing::warn!(broker, problem, "a step to even the load failed");
+            tracing::warn!(broker, problem, "a rebalancing step failed");
             if request.note.is_some() {
                 return Decision::default();
             }

@@ -1,4 +1,4 @@
-//! The certificates of a cluster: kept while they serve, issued where they don't.
+//! Reconciles a cluster's certificates, and reissues them when needed.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use super::{Age, Backend, Content, Event, Pass};
 
 /// The certificates of a cluster.
 pub(crate) struct Certificates<E> {
-    /// Who issues them; perhaps without its keys. `None` when nothing is known of it.
+    /// The CAs, possibly without keys; `None` if unknown.
     pub(crate) authority: Option<Arc<Authority>>,
-    /// Whether its Secret holds that authority. Otherwise it is recalled.
+    /// Whether the CAs came from their Secret, rather than from the `recall` fallback.
     pub(crate) is_stored: bool,
-    /// The enrolment CA of the operator's making; `None` also when its Secret can't be used.
+    /// The operator-managed enrolment CA; also `None` if its Secret is unusable.
     pub(crate) enrolment: Option<EnrolmentCa>,
     /// The operator's own certificate for the admin API; `None` when there is none.
     pub(crate) admin: Option<SecretData>,
     /// The certificates of the brokers and the operator, PEM; `None` unless every Secret is up to
     /// date, and the authority can be written.
     pub(crate) leaves: Option<Vec<String>>,
-    /// What is wrong; what is there already stays in use.
+    /// Errors. Existing certificates stay in use.
     pub(crate) problems: Vec<E>,
 }
 
@@ -41,7 +41,7 @@ impl<E> Default for Certificates<E> {
     }
 }
 
-/// The Secret that holds a cluster's authority.
+/// The name of a cluster's CA Secret.
 pub(crate) fn authority_secret(cluster: &ValidatedCluster) -> String {
     match cluster.authority_secret {
         None => cluster.names.ca_secret(),
@@ -50,8 +50,8 @@ pub(crate) fn authority_secret(cluster: &ValidatedCluster) -> String {
 }
 
 impl<B: Backend> Pass<'_, B> {
-    /// Brings the certificates for so many brokers up to date, as far as that can be done. `recall`
-    /// gives the authority that the brokers know, for when its Secret can't be used.
+    /// Reconciles the certificates for this number of brokers, as far as possible. `recall` returns
+    /// the CAs that the brokers trust, in case the CA Secret is unusable.
     pub(crate) async fn issue(
         &self,
         brokers: u16,
@@ -95,7 +95,7 @@ impl<B: Backend> Pass<'_, B> {
         Certificates { authority: Some(authority), is_stored, enrolment, admin, leaves, problems }
     }
 
-    /// Brings the authority's Secret up to date.
+    /// Reconciles the CA Secret.
     async fn keep_authority(&self) -> Result<Kept, B::Error> {
         let (backend, name) = (&self.backend, authority_secret(self.cluster));
         let found = backend.read(&name, Age::Cached).await?;
@@ -104,7 +104,7 @@ impl<B: Backend> Pass<'_, B> {
             let authority = kept.as_ref().map(|kept| &kept.authority);
             authority.is_ok_and(|it| !it.is_rotating() && holds(found, &it.secret_data()))
         };
-        // The cache may be behind the last step, and a step from there would undo it.
+        // The cache may lack the last step, and acting on stale data would undo it.
         if found.is_some_and(|found| !is_at_rest(&found)) {
             kept = self.decide(backend.read(&name, Age::Fresh).await?.as_ref()).await;
         }
@@ -117,7 +117,7 @@ impl<B: Backend> Pass<'_, B> {
         Ok(kept)
     }
 
-    /// Tells what has changed in a Secret with CAs.
+    /// Emits events for changes to a CA Secret.
     pub(super) async fn tell_kept(&self, name: &str, issued: Option<&IssueReason>, news: &[News]) {
         if let Some(reason) = issued {
             self.backend.tell(Event::Issued(name, reason)).await;
@@ -127,7 +127,7 @@ impl<B: Backend> Pass<'_, B> {
         }
     }
 
-    /// Which authority is in force, if its Secret holds `found`.
+    /// Determines the active CAs, given that their Secret contains `found`.
     async fn decide(&self, found: Option<&SecretData>) -> Result<Kept, B::Error> {
         let (backend, names) = (&self.backend, &self.cluster.names);
         let found = found.filter(|found| !found.is_empty());
@@ -146,7 +146,7 @@ impl<B: Backend> Pass<'_, B> {
             if found.is_none() {
                 admin = backend.read(&names.admin_secret(), Age::Cached).await?;
             }
-            // An archive brings back the intermediates below the same CA, and replaces no other CA.
+            // An archive restores the intermediates under the same CA, and replaces no other CA.
             let both = archived.as_ref().zip(given.as_ref());
             let fitting = both.filter(|(archived, given)| have_one_source(archived, given));
             (other.as_ref(), fitting.map(|(archived, _)| archived).or(found))
@@ -157,7 +157,7 @@ impl<B: Backend> Pass<'_, B> {
         keep_authority(stored, &wish, self.now).map_err(|source| self.authority_error(source))
     }
 
-    /// What is left from before the spec named an authority, or stopped naming one.
+    /// The CA Secret left over from before the spec switched to or from an external CA.
     fn other_authority(&self) -> Option<SecretData> {
         self.backend.seen(&match self.cluster.authority_secret {
             None => self.cluster.names.ca_in_force_secret(),
@@ -165,7 +165,7 @@ impl<B: Backend> Pass<'_, B> {
         })
     }
 
-    /// Names the Secret that a problem of the authority is about.
+    /// Attributes a CA error to the Secret that caused it.
     pub(super) fn authority_error(&self, source: PkiError) -> B::Error {
         let given =
             self.cluster.authority_secret.clone().filter(|_| source.is_of_given_authority());
@@ -191,12 +191,12 @@ impl<B: Backend> Pass<'_, B> {
     }
 }
 
-/// Whether a Secret holds these entries. People may have added others.
+/// Whether a Secret contains these entries. Extra entries are ignored.
 pub(super) fn holds(found: &SecretData, entries: &SecretData) -> bool {
     entries.iter().all(|(entry, content)| found.get(entry) == Some(content))
 }
 
-/// The certificates that brokers show, with the Secrets that hold them.
+/// The certificates that brokers present, with the names of their Secrets.
 fn of_brokers(cluster: &ValidatedCluster, brokers: u16) -> Vec<(String, LeafRequest)> {
     let (names, lifetime) = (&cluster.names, cluster.leaf_lifetime);
     let server = LeafRequest::server(&cluster.name, cluster.server_names.clone(), lifetime);

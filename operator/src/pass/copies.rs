@@ -8,19 +8,19 @@ use super::given_certificates::GivenCertificates;
 use super::{Age, Backend, Content, Pass};
 
 impl<B: Backend> Pass<'_, B> {
-    /// Checks that brokers would have every file that the spec names. Otherwise it must wait.
+    /// Checks that every file that the spec references is available. Otherwise the spec must wait.
     pub(crate) fn check_secrets(&self) -> Result<(), Vec<Problem>> {
         SecretFiles::of(self.cluster).check(|name| self.backend.given(name))?;
         self.given_certificates(self.seen_copies()).check()
     }
 
-    /// Why the copies of certificates, keys or revocation lists are not brought up to date.
+    /// Why copies of certificates, keys or CRLs are not being updated.
     pub(crate) fn refused_copies(&self) -> Vec<String> {
         self.given_certificates(self.seen_copies()).problems()
     }
 
-    /// Brings the copies up to date. They come before a configuration that names them. Without the
-    /// `enrolment` CA its last copy stays.
+    /// Updates the copies, before any configuration references them. If `enrolment` is `None`, its
+    /// last copy is kept.
     pub(crate) async fn copy(&self, enrolment: Option<&EnrolmentCa>) -> Result<(), B::Error> {
         let (files, own) = (SecretFiles::of(self.cluster), self.cluster.own_enrolment_ca());
         let copy = |before: SecretData| {

@@ -1,5 +1,5 @@
-//! What a user proves itself with, the same on both platforms: a password or a certificate is issued, an existing one kept.
-//! IO: random bytes; where the Secret lies is the platform's.
+//! Issues or keeps a user's password or certificate, on both platforms. IO: random bytes. The
+//! platform stores the Secret.
 
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ use crate::error_chain::chain;
 use crate::ordered_certificate::pinned_key;
 use crate::random;
 
-/// How soon a Secret that a person has to mend is looked at again, though nothing was seen to happen to it.
+/// The recheck interval for a Secret that needs manual repair, if no change is observed.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
-/// What credentials are issued from.
+/// The inputs for issuing credentials.
 #[derive(Clone, Copy)]
 pub(crate) struct IssueRequest<'a> {
     pub(crate) user: &'a MqttUser,
@@ -34,27 +34,27 @@ pub(crate) struct IssueRequest<'a> {
     pub(crate) authority: &'a Authority,
     /// Where its clients connect.
     pub(crate) uri: &'a str,
-    /// What its Secret holds now.
+    /// The current data of the user's Secret.
     pub(crate) existing: Option<&'a SecretData>,
     /// The revoked certificates and keys.
     pub(crate) revoked: &'a List,
 }
 
-/// Credentials as they should be.
+/// The desired credentials.
 pub(crate) struct Issued {
-    /// What its Secret shall hold.
+    /// The desired data of the user's Secret.
     pub(crate) data: SecretData,
-    /// What the brokers need to know.
+    /// The credential that is sent to the brokers.
     pub(crate) credential: UserCredential,
     /// Its certificate, where it has one.
     pub(crate) certificate: Option<CertificateReport>,
-    /// When they must be looked at again; `None` for not before something changes.
+    /// When to reconcile them again; `None` to wait for a change.
     pub(crate) renew_at: Option<Timestamp>,
-    /// Why they are not as the spec wants them yet.
+    /// Why they do not match the spec yet.
     pub(crate) problem: Option<Problem>,
 }
 
-/// What a user's credentials start from: its `stored` Secret or that of an archive, without a revoked key.
+/// A user's existing credentials, from its `stored` Secret or an archive, minus any revoked key.
 pub(crate) fn existing(
     user: &MqttUser,
     stored: Option<SecretData>,
@@ -68,7 +68,7 @@ pub(crate) fn existing(
     existing.map(|data| without_revoked_key(data, revoked))
 }
 
-/// The password or the signing request in the Secret `name`, which the user names.
+/// The password or CSR in the referenced Secret `name`.
 pub(crate) fn given_entry(
     user: &MqttUser,
     name: &str,
@@ -89,7 +89,8 @@ impl IssueRequest<'_> {
         }
     }
 
-    /// What the Secret shall hold after an attempt to issue. A certificate that depends on others stays when they fail.
+    /// The Secret's desired data after an attempt to issue. An existing certificate is kept if an
+    /// external dependency fails.
     pub(crate) fn conclude(
         &self,
         made: Result<Issued, Problem>,
@@ -110,7 +111,7 @@ impl IssueRequest<'_> {
     }
 }
 
-/// A password: the `chosen` one, the one that is there, or a new one.
+/// Returns the `chosen` password, the existing one, or a new one.
 fn issue_password(request: &IssueRequest<'_>, chosen: Option<&[u8]>) -> Result<Issued, Problem> {
     let data = password_secret(&PasswordRequest {
         user: request.user,
@@ -124,8 +125,8 @@ fn issue_password(request: &IssueRequest<'_>, chosen: Option<&[u8]>) -> Result<I
     Ok(Issued { credential: stored(&data), data, certificate: None, renew_at: None, problem: None })
 }
 
-/// A certificate of the cluster's own CA: the one that is there while it is right and young enough, or a new one. `given` is
-/// the content of `csrSecretRef`.
+/// Returns a certificate from the cluster's CA: the existing one if it matches and is not due for
+/// renewal, otherwise a new one. `given` is the content of `csrSecretRef`.
 fn issue_certificate(
     request: &IssueRequest<'_>,
     given: Option<&[u8]>,
@@ -150,7 +151,7 @@ fn issue_certificate(
     })
 }
 
-/// How long a user's certificate shall live.
+/// The lifetime of a user's certificate.
 pub(crate) fn lifetime_of(user: &MqttUser) -> Duration {
     let lifetime = user.spec.authentication.x509.as_ref().map(|spec| &spec.lifetime);
     lifetime.and_then(|text| measure::duration(text)).unwrap_or(Duration::from_hours(2160))
@@ -171,7 +172,7 @@ pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<Device
             || of.existing.is_some_and(|data| is_revoked_key(data, key))
         {
             return Err(
-                "the certificate of its key is revoked: store a request for a new key".to_owned()
+                "a certificate for its key is revoked: store a request for a new key".to_owned()
             );
         }
         Ok(request)
@@ -182,7 +183,7 @@ pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<Device
     })
 }
 
-/// A certificate as a status tells of it.
+/// Summarises a certificate for the status.
 pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
     CertificateReport {
         serial_number: Some(facts.serial_number.clone()),
@@ -191,7 +192,7 @@ pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
     }
 }
 
-/// A user that gets no new certificate now keeps what is in `data`. It still learns whom to trust, and where to connect.
+/// Keeps the credentials in `data`, but still updates the CA bundle and the URI.
 pub(crate) fn unchanged(
     request: &IssueRequest<'_>,
     mut data: SecretData,
@@ -210,8 +211,8 @@ pub(crate) fn unchanged(
     }
 }
 
-/// What a user keeps proving itself with while its Secret can't be brought up to date: what was known `before`, or what the
-/// Secret holds.
+/// The credential that stays valid while a user's Secret cannot be updated: the one from `before`,
+/// or the one in the Secret.
 pub(crate) fn kept(
     user: &MqttUser,
     before: Option<UserCredential>,
@@ -237,13 +238,13 @@ pub(crate) fn kept(
     }
 }
 
-/// The password that a Secret holds already.
+/// The existing password in a Secret.
 fn stored(data: &SecretData) -> UserCredential {
     stored_password(data)
         .map_or(UserCredential::Missing, |(hash, scram)| UserCredential::Password(hash, scram))
 }
 
-/// Why credentials are not there.
+/// The problem for missing credentials.
 pub(crate) fn missing(message: String) -> Problem {
     Problem { reason: ProblemReason::CredentialsMissing, message }
 }

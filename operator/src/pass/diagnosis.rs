@@ -1,4 +1,4 @@
-//! Gives the brokers the operator's diagnosis, which their console shows. IO; decides nothing about it.
+//! Sends the operator's diagnosis to the brokers for their console. IO; makes no decisions.
 
 use std::time::Duration;
 
@@ -11,21 +11,21 @@ use operator_core::diagnosis::Findings;
 
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 
-/// The least time between two looks at all objects.
+/// The minimum interval between scans of all objects.
 const LOOK_EVERY: SignedDuration = SignedDuration::from_secs(3);
 /// Brokers keep the report in memory, so it is repeated for one that has restarted unnoticed.
 const REPEAT_EVERY: SignedDuration = SignedDuration::from_secs(60);
-/// A pass waits no longer for a broker.
+/// How long a reconcile waits for a broker.
 const SEND_WITHIN: Duration = Duration::from_secs(1);
 
-/// What the brokers of one cluster were told.
+/// The diagnosis last sent to a cluster's brokers.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnosed {
     looked_at: Timestamp,
     /// Whether the cluster was not Ready then.
     blames_cluster: bool,
     report: DiagnosisReport,
-    /// The brokers that have it, and since when the first of them does.
+    /// The brokers that received it, and when the first one did.
     told: Vec<String>,
     told_at: Timestamp,
 }
@@ -56,7 +56,7 @@ impl Diagnosed {
             (&self.report, answering.iter().filter(|it| !self.told.contains(&it.name)));
         let sent = lacking.map(|broker| async move {
             let answer = tokio::time::timeout(SEND_WITHIN, admin.diagnosis(broker, report)).await;
-            // An older broker refuses the path, and would do so again.
+            // An older broker lacks the route, so a retry would fail too.
             let is_told = answer.ok()?.err().is_none_or(|error| error.refusal().is_some());
             is_told.then(|| broker.name.clone())
         });

@@ -1,4 +1,4 @@
-//! The Secret of the enrolment CA that the operator makes.
+//! Reconciles the Secret of the operator-managed enrolment CA.
 
 use operator_api::measure;
 use operator_pki::{EnrolmentCa, EnrolmentWish, Kept, SecretData, keep_enrolment_ca};
@@ -8,8 +8,8 @@ use super::rotation::counter;
 use super::{Age, Backend, Content, Pass};
 
 impl<B: Backend> Pass<'_, B> {
-    /// Makes, restores or renews the enrolment CA; `None` if the cluster needs none from the operator.
-    /// That of an archive is stored in any case: devices still hold its certificates.
+    /// Creates, restores or renews the enrolment CA; `None` if the operator need not provide one.
+    /// An archived CA is always stored, because devices still use its certificates.
     pub(super) async fn keep_enrolment_ca(&self) -> Result<Option<EnrolmentCa>, B::Error> {
         let is_wanted = self.cluster.own_enrolment_ca().is_some();
         let archived = self.archive().and_then(|archive| archive.identities.enrolment_ca(None));

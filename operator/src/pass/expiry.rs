@@ -1,6 +1,6 @@
-//! How near the certificates of a cluster are to their end.
+//! Monitors the expiry of a cluster's certificates.
 //!
-//! Every entry of the Secrets that brokers read is searched, so a new kind of certificate needs no
+//! It scans every entry of the Secrets that brokers read, so a new kind of certificate needs no
 //! change here.
 
 use jiff::Timestamp;
@@ -16,13 +16,13 @@ use super::{Backend, Event, Pass};
 /// Finds a Secret by its name.
 type FindSecret<'a> = &'a dyn Fn(&str) -> Option<SecretData>;
 
-/// Where certificates are looked for.
+/// The objects to scan for certificates.
 pub(crate) struct Holders<'a> {
-    /// The Secrets that the operator made.
+    /// Operator-created Secrets.
     pub(crate) own: FindSecret<'a>,
-    /// Those that people made.
+    /// User-provided Secrets.
     pub(crate) given: FindSecret<'a>,
-    /// The cluster's ConfigMap. Its trust anchors stay in use when the authority's Secret is lost.
+    /// The cluster's ConfigMap. Its trust anchors stay in use if the CA Secret is lost.
     pub(crate) config_map: SecretData,
     /// The users. Only the dates in their statuses are read.
     pub(crate) users: Vec<(&'a MqttUser, Option<&'a MqttUserStatus>)>,
@@ -31,7 +31,7 @@ pub(crate) struct Holders<'a> {
 }
 
 impl Holders<'_> {
-    /// Judges all certificates and revocation lists.
+    /// Evaluates the expiry of all certificates and CRLs.
     pub(crate) fn outlook(&self, cluster: &ValidatedCluster, now: Timestamp) -> Outlook {
         let mut inventory = gather(cluster, self);
         for (user, status) in &self.users {
@@ -45,8 +45,8 @@ impl Holders<'_> {
 }
 
 impl<B: Backend> Pass<'_, B> {
-    /// Writes a status with what the outlook adds to it, and tells of each threshold that was passed
-    /// since the last one.
+    /// Writes a status with expiry information, and emits an event for each newly crossed
+    /// threshold.
     pub(crate) async fn report(
         &self,
         status: &mut MqttClusterStatus,
@@ -73,7 +73,7 @@ fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inventory {
     let is_managed = cluster.authority_secret.is_none() && authority.contains_key("root.key");
     let owners_secret = (!is_managed).then(|| name.clone());
     let mut search = Search { inventory: Inventory::default(), owners_secret, own: holders.own };
-    // The first place of a certificate is the one that messages name.
+    // Messages report the first location of a certificate.
     search.add(Role::Authority, &authority, |entry| Place::secret(&name, entry));
     let in_force = names.ca_in_force_secret();
     let kept = (holders.own)(&in_force).unwrap_or_default();
@@ -109,7 +109,7 @@ fn gather(cluster: &ValidatedCluster, holders: &Holders<'_>) -> Inventory {
 struct Search<'a> {
     own: FindSecret<'a>,
     inventory: Inventory,
-    /// The authority's Secret, if the operator can't renew what it holds.
+    /// The CA Secret, if the operator cannot renew its certificates.
     owners_secret: Option<String>,
 }
 

@@ -1,6 +1,8 @@
-//! The certificates, keys and revocation lists in users' Secrets: checked before brokers get a copy, on both platforms. Pure.
+//! Validates the certificates, keys and CRLs in user-provided Secrets before they are copied to
+//! brokers, on both platforms. Pure.
 //!
-//! A running broker refuses a bad file, but one that starts has only the copy. So a bad Secret must not replace it.
+//! A running broker rejects an invalid file, but a starting broker has only the copy. So an invalid
+//! Secret must not overwrite it.
 
 use jiff::Timestamp;
 use operator_core::cert_manager::cluster::pending;
@@ -13,7 +15,7 @@ use operator_pki::{
     check_renewed_chain, check_revocation_lists, check_server_chain,
 };
 
-/// Those of a cluster at one moment.
+/// A snapshot of a cluster's user-provided certificates.
 pub(super) struct GivenCertificates<'a, F> {
     cluster: &'a ValidatedCluster,
     files: SecretFiles,
@@ -23,7 +25,7 @@ pub(super) struct GivenCertificates<'a, F> {
 }
 
 impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
-    /// `secret` finds a user's Secret by its name. `copies` is what the brokers have.
+    /// `secret` looks up a user-provided Secret. `copies` contains the brokers' current files.
     pub(super) fn new(
         cluster: &'a ValidatedCluster,
         secret: F,
@@ -45,23 +47,23 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
         Some(data)
     }
 
-    /// Checks that brokers would have each file, from its Secret or from the copies.
+    /// Checks that each file is available, from its Secret or from the copies.
     ///
     /// # Errors
-    /// The problems of the others. The spec must wait for them.
+    /// The problems of the unavailable files, which block the spec.
     pub(super) fn check(&self) -> Result<(), Vec<Problem>> {
         let lacking = self.refused().into_iter().filter(|(secret, _)| !self.is_copied(secret));
         let problems: Vec<Problem> = lacking.map(|(_, problem)| problem).collect();
         if problems.is_empty() { Ok(()) } else { Err(problems) }
     }
 
-    /// Why copies are not brought up to date, in words.
+    /// Messages that explain why copies are not being updated.
     pub(super) fn problems(&self) -> Vec<String> {
         let problems = self.refused().into_iter();
         problems.map(|(_, problem)| format!("{problem}. The brokers keep the last copy")).collect()
     }
 
-    /// Each problem once, behind the name of its Secret.
+    /// Each distinct problem, with the name of its Secret.
     fn refused(&self) -> Vec<(&str, Problem)> {
         let chains = self.cluster.server_chains.iter();
         let chains = chains.filter_map(|chain| Some((&*chain.secret, self.chain_problem(chain)?)));
@@ -83,7 +85,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
             None if chain.is_ordered => return Some(pending(field, secret)),
             None => (
                 ProblemReason::SecretMissing,
-                format!("it is not there: create it, with the label {WATCH_LABEL}=true"),
+                format!("it does not exist: create it, with the label {WATCH_LABEL}=true"),
             ),
             Some(data) => {
                 (ProblemReason::CertificateUnusable, self.check_chain(chain, &data).err()?)
@@ -95,7 +97,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
     fn check_chain(&self, chain: &ServerChain, data: &SecretData) -> Result<SecretData, String> {
         let checked = check_server_chain(data, &chain.server_names, self.now)?;
         let last = self.files.copy_in(&self.copies, &chain.secret, "tls.crt");
-        // Nobody can add to a Secret that cert-manager writes.
+        // Users cannot add to a Secret that cert-manager writes.
         if let (Some(new), Some(last), false) = (checked.get("tls.crt"), last, chain.is_ordered) {
             let roots = data.get("ca.crt").map(Vec::as_slice).unwrap_or_default();
             check_renewed_chain(new, roots, last, self.now)?;
@@ -103,7 +105,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
         Ok(checked)
     }
 
-    /// What brokers have already passes. [`SecretFiles::check`] tells of a missing entry.
+    /// Accepts content that brokers already have. [`SecretFiles::check`] reports missing entries.
     fn check_entry(&self, entry: &PkiEntry<'_>, data: &SecretData) -> Result<(), String> {
         let PkiEntry { secret, key, content, .. } = *entry;
         let copy = |key: &str| self.files.copy_in(&self.copies, secret, key);
@@ -131,7 +133,7 @@ impl<'a, F: Fn(&str) -> Option<SecretData>> GivenCertificates<'a, F> {
     }
 }
 
-/// An expired copy counts, so that it holds up no other edit of the spec.
+/// An expired copy counts, so that it does not block other spec edits.
 fn has_copy(chain: &ServerChain, copies: &SecretData) -> bool {
     chain.copy_in(copies).is_some_and(|copy| {
         let facts = copy.get("tls.crt").and_then(|pem| CertificateFacts::from_pem(pem).ok());

@@ -1,4 +1,4 @@
-//! The CAs that devices depend on. The status remembers them, because it outlasts every Secret.
+//! Tracks the CAs that devices depend on in the status, which survives the loss of any Secret.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::cluster::CaReport;
@@ -14,15 +14,15 @@ const STATES: [(Standing, &str); 4] = [
     (Standing::CrossSigning, "CrossSigning"),
 ];
 
-/// A loss and the two ways back. The platform says how a copy is `put_back`, and how to `confirm`.
+/// Describes a lost CA and both remedies. The platform supplies `put_back` and `confirm`.
 pub(crate) fn loss_told(problem: &PkiError, put_back: &str, confirm: &str) -> String {
     format!(
-        "{problem}. The certificates in force stay until they expire. Put your newest copy \
+        "{problem}. The current certificates remain in use until they expire. Put your newest copy \
          {put_back}. Or confirm a new CA, which locks out the devices of the lost one: {confirm}"
     )
 }
 
-/// What the last status says of the CAs of one Secret.
+/// The CAs of one Secret, according to the last status.
 pub(super) struct Remembered {
     pub(super) cas: Vec<Listed>,
     is_any: bool,
@@ -71,7 +71,7 @@ impl<B: Backend> Pass<'_, B> {
 
     /// `kind` keeps the losses of two Secrets apart while the status lists no CA.
     fn remembered(&self, kind: &str, is_meant: impl Fn(&Listed) -> bool) -> Remembered {
-        // Until the founding, an archive may still replace the CAs.
+        // Until the bootstrap, an archive may still replace the CAs.
         let status = self.object.status.as_ref().filter(|status| status.founded && self.is_founded);
         let reports = status.and_then(|status| status.authority.as_ref());
         let reports = reports.iter().flat_map(|report| &report.certificates);
@@ -83,7 +83,7 @@ impl<B: Backend> Pass<'_, B> {
     }
 }
 
-/// A CA as the status has it.
+/// Converts a CA to its status entry.
 pub(super) fn report(listed: Listed) -> CaReport {
     let state = STATES.iter().find(|(standing, _)| *standing == listed.standing);
     CaReport {

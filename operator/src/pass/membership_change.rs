@@ -1,5 +1,5 @@
-//! Asks brokers for what the planners chose, the same on both platforms: changes of the membership, and
-//! leadership and clients that make way for a restart. IO; decides nothing.
+//! Executes planned Raft membership changes, leadership transfers and drains, on both platforms.
+//! IO; makes no decisions.
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, DrainRequest, NodeId, PromoteRequest,
@@ -14,16 +14,16 @@ use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 /// A change that was made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Changed {
-    /// The broker that it is about.
+    /// The affected broker.
     pub(crate) broker: String,
-    /// What became of it, in words that follow its name.
+    /// A description, to append to the broker's name.
     pub(crate) what: String,
 }
 
-/// Makes the change that a step asks for; `None` when it asks for none.
+/// Executes a step's membership change; `None` if it has none.
 ///
 /// # Errors
-/// Why it was not made, in words.
+/// A description of the failure.
 pub(crate) async fn change(
     admin: &dyn BrokerAdmin,
     endpoint: impl Fn(&str) -> Result<BrokerEndpoint, String>,
@@ -37,7 +37,7 @@ pub(crate) async fn change(
             let cluster_id = cluster.cluster_id.clone();
             let request = BootstrapRequest { cluster_id, node_id: *node_id };
             admin.bootstrap(&endpoint(broker)?, &request).await.map_err(told)?;
-            changed(broker, "founded the cluster".to_owned())
+            changed(broker, "bootstrapped the cluster".to_owned())
         }
         Step::AddLearner { leader, broker, node_id, expected_membership_log_index } => {
             let request = AddLearnerRequest {
@@ -46,7 +46,7 @@ pub(crate) async fn change(
                 expected_membership_log_index: *expected_membership_log_index,
             };
             admin.add_learner(&endpoint(leader)?, &request).await.map_err(told)?;
-            changed(broker, "joins without a vote".to_owned())
+            changed(broker, "joined as a learner".to_owned())
         }
         Step::Promote { leader, broker, node_id, expected_membership_log_index } => {
             let request = PromoteRequest {
@@ -54,7 +54,7 @@ pub(crate) async fn change(
                 expected_membership_log_index: *expected_membership_log_index,
             };
             admin.promote(&endpoint(leader)?, &request).await.map_err(told)?;
-            changed(broker, "has a vote".to_owned())
+            changed(broker, "was promoted to voter".to_owned())
         }
         Step::Demote { leader, broker, node_id, reason, expected_membership_log_index } => {
             let request = DemoteRequest {
@@ -62,7 +62,7 @@ pub(crate) async fn change(
                 expected_membership_log_index: *expected_membership_log_index,
             };
             admin.demote(&endpoint(leader)?, &request).await.map_err(told)?;
-            changed(broker, format!("follows without a vote: {reason}"))
+            changed(broker, format!("was demoted to learner: {reason}"))
         }
         Step::Drain { broker } => {
             let rate = cluster.rollout.clients_moved_per_second;
@@ -74,7 +74,7 @@ pub(crate) async fn change(
                 expected_membership_log_index: *expected_membership_log_index,
             };
             admin.remove(&endpoint(leader)?, &request).await.map_err(told)?;
-            changed(broker, format!("(node {node_id}) is no member any more: {reason}"))
+            changed(broker, format!("(node {node_id}) was removed from the cluster: {reason}"))
         }
         Step::TransferLeadership { leader, to } => {
             transfer(admin, &endpoint(leader)?, *to).await.map(Some)
@@ -83,10 +83,10 @@ pub(crate) async fn change(
     }
 }
 
-/// Has a broker make way for its restart, or take clients again, where a rollout's step asks for that.
+/// Executes a rollout step that transfers leadership, or starts or cancels a drain.
 ///
 /// # Errors
-/// Why it does not, in words.
+/// A description of the failure.
 pub(crate) async fn make_way(
     admin: &dyn BrokerAdmin,
     endpoint: impl Fn(&str) -> Result<BrokerEndpoint, String>,
@@ -109,17 +109,17 @@ pub(crate) async fn make_way(
     }
 }
 
-/// Asks a leader to let another one lead.
+/// Requests a leadership transfer.
 async fn transfer(
     admin: &dyn BrokerAdmin,
     leader: &BrokerEndpoint,
     to: NodeId,
 ) -> Result<Changed, String> {
     admin.transfer(leader, &TransferRequest { to: Some(to) }).await.map_err(told)?;
-    Ok(Changed { broker: leader.name.clone(), what: format!("hands leadership over to {to}") })
+    Ok(Changed { broker: leader.name.clone(), what: format!("is transferring leadership to {to}") })
 }
 
-/// Has a broker move its clients to the others, so many a second, or let them in again.
+/// Drains a broker at the given number of clients per second, or cancels the drain.
 async fn drain(
     admin: &dyn BrokerAdmin,
     broker: &BrokerEndpoint,
@@ -132,8 +132,8 @@ async fn drain(
     let request = clients_per_second.map_or_else(DrainRequest::end, DrainRequest::begin);
     let status = admin.drain(broker, &request).await.map_err(told)?;
     let what = match clients_per_second {
-        Some(rate) => format!("moves its {} clients away, {rate} a second", status.connections),
-        None => "lets clients in again".to_owned(),
+        Some(rate) => format!("is draining its {} clients, {rate} per second", status.connections),
+        None => "accepts clients again".to_owned(),
     };
     Ok(Changed { broker: broker.name.clone(), what })
 }

@@ -1,19 +1,19 @@
-//! The pass over a cluster, written once for Kubernetes and the laptop. IO, through a [`Backend`].
+//! The cluster reconcile steps shared by Kubernetes and local mode. IO, through a [`Backend`].
 //!
-//! A platform finds the spec in force, and then takes these steps in order:
+//! A platform determines the effective spec, and then runs these steps in order:
 //!
-//! 1. [`Pass::issue`] keeps the CAs, and issues the certificates that are due.
-//! 2. [`Pass::copy`] gives the brokers what they need of users' Secrets.
-//! 3. The platform runs its brokers, as pods or as processes, and asks them how they are.
-//! 4. [`Pass::rotate`] takes a step of a rotation if their answers allow it.
-//! 5. The platform takes the planners' step, with [`membership_change`], or one of [`balance`].
-//! 6. [`Pass::report`] writes the status, and warns of certificates that end soon.
-//! 7. The brokers get the [`diagnosis`] for their console.
+//! 1. [`Pass::issue`] reconciles the CAs, and issues the certificates that are due.
+//! 2. [`Pass::copy`] copies the entries that brokers need from user-provided Secrets.
+//! 3. The platform runs its brokers, as pods or processes, and queries their status.
+//! 4. [`Pass::rotate`] advances a CA rotation if the brokers are ready.
+//! 5. The platform executes the planned step, with [`membership_change`] or [`balance`].
+//! 6. [`Pass::report`] writes the status, and warns about expiring certificates.
+//! 7. The brokers receive the [`diagnosis`] for their console.
 //!
-//! No step goes back. What follows from step 4 is issued by step 1 of the next pass.
+//! No step is repeated: certificates that step 4 requires are issued by the next reconcile.
 //!
-//! Users have [`credentials`] and [`revocation`]. There may be ten thousand of them, so each platform
-//! chooses when it looks at whom.
+//! [`credentials`] and [`revocation`] handle users. There may be ten thousand, so each platform
+//! schedules that work itself.
 
 pub(crate) mod balance;
 mod certificates;
@@ -43,26 +43,26 @@ use operator_pki::{Authority, IssueReason, News, PkiError, SecretData};
 pub(crate) use certificates::{Certificates, authority_secret};
 pub(crate) use in_use::loss_told;
 
-/// Where a platform keeps the Secrets and the status of one cluster, and tells its events.
+/// A platform's storage for one cluster's Secrets and status, and its event output.
 pub(crate) trait Backend: Sync {
-    /// Why something failed, as the platform tells it.
+    /// The platform's error type.
     type Error: Send + Sync;
 
-    /// A Secret that a person made.
+    /// A user-provided Secret.
     fn given(&self, name: &str) -> Option<SecretData>;
 
     /// A Secret of the cluster as it was last seen. This costs no request.
     fn seen(&self, name: &str) -> Option<SecretData>;
 
-    /// A Secret of the cluster. `None` is certain, so a new one may be made. Somebody else's Secret
-    /// of that name is an error, because every broker would trust its maker.
+    /// Reads a Secret of the cluster. `None` is authoritative, so the caller may create it. A
+    /// Secret with another owner is an error, because every broker would trust its creator.
     fn read(
         &self,
         name: &str,
         age: Age,
     ) -> impl Future<Output = Result<Option<SecretData>, Self::Error>> + Send;
 
-    /// Writes a Secret of the cluster, unless it holds that already.
+    /// Writes a Secret of the cluster, unless it is unchanged.
     fn write(
         &self,
         name: &str,
@@ -78,13 +78,13 @@ pub(crate) trait Backend: Sync {
         status: &MqttClusterStatus,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Tells people of an event. A failure stops nothing.
+    /// Publishes an event, on a best-effort basis.
     fn tell(&self, event: Event<'_>) -> impl Future<Output = ()> + Send;
 
     /// The error for a Secret whose certificate can't be read or issued.
     fn unusable(&self, secret: &str, source: PkiError) -> Self::Error;
 
-    /// The error for a Secret that has lost a CA, with the ways back. `id` is the value for `replaceLost`.
+    /// The error for a Secret that has lost a CA, with remedies. `id` is the `replaceLost` value.
     fn lost(&self, secret: &str, source: &PkiError, id: &str) -> Self::Error;
 
     /// The CAs that a deleted cluster with an external CA has left with this cluster's volumes.
@@ -92,14 +92,14 @@ pub(crate) trait Backend: Sync {
         None
     }
 
-    /// Whether the cluster has volumes that went with a CA, as those of an earlier cluster do.
+    /// Whether the cluster has volumes that were used with a CA, such as retained ones.
     fn has_volumes_of_a_ca(&self) -> bool;
 
-    /// The same of an enrolment CA that the operator made.
+    /// Whether it has volumes that were used with an operator-managed enrolment CA.
     fn has_volumes_of_an_enrolment_ca(&self) -> bool;
 }
 
-/// How old a Secret that is read may be.
+/// The required freshness of a Secret read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Age {
     /// It may lack the last write.
@@ -108,7 +108,7 @@ pub(crate) enum Age {
     Fresh,
 }
 
-/// What a Secret holds. Its type and its owners depend on that.
+/// The content of a Secret, which determines its type and owners.
 #[derive(Clone, Copy)]
 pub(crate) enum Content<'a> {
     /// The cluster's CAs. All entries change at once.
@@ -117,27 +117,27 @@ pub(crate) enum Content<'a> {
     EnrolmentCa(&'a SecretData),
     /// A certificate with its key.
     Leaf(&'a SecretData),
-    /// Copies of what other Secrets hold.
+    /// Copies of other Secrets' entries.
     Copies(&'a SecretData),
 }
 
-/// What a pass tells people.
+/// An event that a reconcile publishes.
 #[derive(Clone, Copy)]
 pub(crate) enum Event<'a> {
     /// The Secret of this name got a new certificate.
     Issued(&'a str, &'a IssueReason),
-    /// A rotation took a step.
+    /// A CA rotation advanced.
     Rotated(&'a News),
-    /// A certificate has passed a threshold.
+    /// A certificate crossed an expiry threshold.
     Expiring(&'a Warning),
 }
 
-/// One pass over one cluster.
+/// One reconcile of one cluster.
 pub(crate) struct Pass<'a, B> {
     pub(crate) backend: B,
     /// The resource, with the status that was written last.
     pub(crate) object: Cow<'a, MqttCluster>,
-    /// The spec in force.
+    /// The effective spec.
     pub(crate) cluster: &'a ValidatedCluster,
     pub(crate) is_founded: bool,
     /// The identities from an archive, or their receipt.
@@ -146,7 +146,7 @@ pub(crate) struct Pass<'a, B> {
 }
 
 impl<B> Pass<'_, B> {
-    /// The archive that the cluster is being founded from. Its CAs replace those that are there.
+    /// The archive that the cluster is bootstrapping from. Its CAs replace any existing ones.
     fn archive(&self) -> Option<&Handover> {
         let is_awaited = self.cluster.awaits_backup && !self.is_founded;
         self.handover.as_deref().filter(|handover| is_awaited && handover.is_open())

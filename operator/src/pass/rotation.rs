@@ -1,5 +1,5 @@
-//! Rotation of CAs: from the spec and the brokers' reports to the planner of `operator-pki`, and from
-//! its answer to their Secrets and the status.
+//! Drives CA rotation: passes the spec and broker reports to the `operator-pki` planner, and writes
+//! its result to the CA Secrets and the status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use operator_pki::{
 use super::certificates::holds;
 use super::{Age, Backend, Certificates, Content, Event, Pass, authority_secret, in_use};
 
-/// What the spec asks for. `given` is the Secret of an authority from outside, if it is there.
+/// The desired CA state. `given` is the external CA's Secret, if it exists.
 pub(super) fn wish<'a>(
     cluster: &'a ValidatedCluster,
     given: Option<&'a SecretData>,
@@ -56,11 +56,11 @@ fn counters(cluster: &ValidatedCluster) -> Counters {
     }
 }
 
-/// What a pass says of a rotation.
+/// The rotation result of one reconcile.
 pub(crate) struct Rotation<E> {
     /// `status.authority`.
     pub(crate) report: Option<AuthorityReport>,
-    /// The brokers that answer, and have yet to read their new files.
+    /// The reachable brokers that have not loaded their new files yet.
     pub(crate) behind: Vec<String>,
     /// Whether a step was due.
     pub(crate) is_due: bool,
@@ -70,13 +70,13 @@ pub(crate) struct Rotation<E> {
     pub(crate) problem: Option<E>,
 }
 
-/// Where the rotations of the authority and of the enrolment CA stand, together.
+/// The combined rotation state of the cluster CAs and the enrolment CA.
 struct Both<E> {
-    /// The one that waits, if one does.
+    /// The phase of the waiting rotation, if any.
     phase: Phase,
     messages: Vec<String>,
     waiting_for: Vec<String>,
-    /// What came of the steps that were due.
+    /// The results of the steps that were due.
     steps: Vec<Result<bool, E>>,
 }
 
@@ -97,10 +97,10 @@ impl<E> Both<E> {
 }
 
 impl<B: Backend> Pass<'_, B> {
-    /// Takes the next step of a rotation if the brokers' reports allow it.
+    /// Advances a rotation by one step if the brokers are ready.
     ///
-    /// The `users` matter only while the authority is rotating. `issued` gives the present and
-    /// earlier certificates of one.
+    /// `users` is used only during a rotation. `issued` returns a user's current and earlier
+    /// certificates.
     pub(crate) async fn rotate(
         &self,
         certificates: &Certificates<B::Error>,
@@ -112,7 +112,7 @@ impl<B: Backend> Pass<'_, B> {
         let (messages, waiting_for, steps) = (Vec::new(), Vec::new(), Vec::new());
         let (mut both, mut problem) =
             (Both { phase: Phase::Stable, messages, waiting_for, steps }, None);
-        // What is recalled of a damaged authority has no counters, unless it was rotating.
+        // The fallback for a damaged CA Secret has no counters, unless it was rotating.
         let is_asked = !self.cluster.rotation.is_unset() && certificates.is_stored;
         if let Some(from) = certificates.authority.as_ref().filter(|it| is_asked || !it.is_plain())
         {
@@ -161,7 +161,7 @@ impl<B: Backend> Pass<'_, B> {
             }
             (None, Some(_)) if counter(self.cluster.rotation.enrolment) > 0 => {
                 let advice =
-                    "a counter can't replace an enrolment CA that you brought: change its Secret";
+                    "a rotation counter cannot replace an external enrolment CA: change its Secret";
                 messages.push(advice.into());
             }
             (None, _) => {}
@@ -180,7 +180,7 @@ impl<B: Backend> Pass<'_, B> {
         })
     }
 
-    /// Asks the planner.
+    /// Runs the planner.
     fn plan(
         &self,
         authority: &Authority,
@@ -221,7 +221,7 @@ impl<B: Backend> Pass<'_, B> {
         to: Content<'_>,
         news: &News,
     ) -> Result<bool, B::Error> {
-        // If somebody has changed it while the brokers were asked, a later pass starts from there.
+        // If the Secret changed while the brokers were queried, leave it to a later reconcile.
         let is_unchanged = |found: SecretData| holds(&found, from);
         if !self.is_founded || !self.backend.read(name, Age::Fresh).await?.is_some_and(is_unchanged)
         {
@@ -253,7 +253,7 @@ fn broker(observed: &Observed) -> Broker {
     Broker { name: observed.name.clone(), seen }
 }
 
-/// Whether a rotation waits for brokers or for a person. `Retiring` ends by itself.
+/// Whether a rotation is waiting for brokers or the user. `Retiring` ends automatically.
 pub(crate) fn is_waiting(report: &AuthorityReport) -> bool {
     matches!(&*report.phase, "Trusting" | "Issuing")
 }

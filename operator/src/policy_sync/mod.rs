@@ -1,7 +1,8 @@
-//! The IO between the [rights driver](operator_core::rights) and the brokers, for both platforms.
+//! Syncs the [access control driver](operator_core::rights)'s policy to brokers, on both platforms.
 //!
-//! [`PolicySync`] compares digests and sends only the records that differ. It remembers the brokers' last policy, so the usual
-//! edit is one request. After a restart it reads the digests again. [`survey()`] asks the brokers how far they are.
+//! [`PolicySync`] compares digests and sends only changed records. It caches the brokers' last
+//! policy, so a typical edit is one request. After a restart it reads the digests again.
+//! [`survey()`] polls the brokers' enforcement status.
 
 mod owners;
 mod push;
@@ -12,7 +13,7 @@ mod survey;
 pub use push::{PolicySync, Pushed, SyncError, recall_access};
 pub use survey::{survey, wait_until_enforced};
 
-/// The time for the rights driver. It comes from the runtime's clock, which tests can pause.
+/// The time for the access control driver, from the runtime's clock, which tests can pause.
 pub(crate) fn now() -> std::time::Instant {
     tokio::time::Instant::now().into_std()
 }

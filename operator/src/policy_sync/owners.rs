@@ -1,4 +1,4 @@
-//! Keeps track of the names that others own, and tells the brokers the origins of records. IO.
+//! Tracks record names that other writers own, and sends record origins to the brokers. IO.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use super::push::RECORDS_PER_CHANGE;
 use super::{PolicySync, now};
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 
-/// The shortest time between two looks at the owners.
+/// The minimum interval between ownership checks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The state of that work.
+/// The state of ownership tracking.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
     next_look: Option<Instant>,
@@ -23,8 +23,8 @@ pub(super) struct Owners {
 }
 
 impl PolicySync {
-    /// Asks whether foreign names are free again, and sends all origins once. The wanted revision
-    /// may change. It does nothing while an edit waits to be pushed.
+    /// Checks whether other writers have released names, and sends all origins once. May change the
+    /// desired revision. Does nothing while a push is pending.
     pub async fn tend_owners(
         &mut self,
         driver: &mut Driver,
@@ -45,7 +45,7 @@ impl PolicySync {
             return;
         }
         let log = |error: AdminError| {
-            tracing::warn!(error = error.chain(), "the owners of records were not updated");
+            tracing::warn!(error = error.chain(), "cannot update record ownership");
         };
         if !owners.has_sent_origins {
             owners.has_sent_origins =

@@ -1,4 +1,4 @@
-//! Sending what differs. IO.
+//! Pushes changed policy records to the brokers. IO.
 
 use std::collections::HashSet;
 
@@ -24,17 +24,17 @@ pub(super) const RECORDS_PER_CHANGE: usize = 500;
 const RECORDS_PER_READ: usize = 7;
 /// Buckets that are read at the same time.
 const BUCKETS_AT_ONCE: usize = 16;
-/// How often the comparison starts anew when the policy moves meanwhile.
+/// Maximum number of comparisons if the policy changes concurrently.
 const ATTEMPTS: usize = 4;
 
-/// What a push sent.
+/// Statistics of a push.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Pushed {
     /// Records added or replaced.
     pub upserts: usize,
     /// Records removed.
     pub removals: usize,
-    /// In how many changes.
+    /// The number of change requests.
     pub changes: usize,
 }
 
@@ -49,10 +49,10 @@ impl Pushed {
 /// Why a policy did not reach the brokers.
 #[derive(Debug, thiserror::Error)]
 pub enum SyncError {
-    /// No broker took it: none answers, or there is no leader. Try again later.
-    #[error("no broker takes the policy")]
+    /// No broker is reachable, or there is no leader. Retry later.
+    #[error("no broker accepts the policy")]
     NoBroker {
-        /// What the last broker said; `None` when there was none to ask.
+        /// The last broker's error; `None` if there were no brokers.
         source: Option<Box<AdminError>>,
     },
     /// The brokers refused the change itself.
@@ -61,13 +61,13 @@ pub enum SyncError {
         /// The refusal.
         source: Box<AdminError>,
     },
-    /// Somebody else kept changing the policy.
+    /// Another writer kept changing the policy.
     #[error(
-        "the policy on the brokers kept changing while it was compared; is another operator at work?"
+        "the policy on the brokers kept changing during comparison; is another operator running?"
     )]
     Contended,
     /// Others own some of the records. The policy can be pushed without them.
-    #[error("another writer keeps taking names of the policy")]
+    #[error("another writer keeps taking ownership of names in the policy")]
     Owned(Vec<Ownership>),
     /// The push would remove these integrations and their queues. The driver must see them first.
     #[error("the integrations on the brokers kept changing while they were compared")]
@@ -75,7 +75,7 @@ pub enum SyncError {
 }
 
 impl SyncError {
-    /// The reason as it stands in a condition.
+    /// The condition reason.
     #[must_use]
     pub const fn reason(&self) -> &'static str {
         match self {
@@ -85,13 +85,13 @@ impl SyncError {
         }
     }
 
-    /// What is said of every single object that waits: as [`chain`](Self::chain), but the same at
-    /// every try, so that ten thousand statuses are not written again at each one.
+    /// The message for each pending object. Unlike [`chain`](Self::chain), it is stable across
+    /// retries, so that ten thousand statuses are not rewritten each time.
     #[must_use]
     pub fn summary(&self) -> String {
         match self {
             Self::NoBroker { .. } => {
-                format!("{self} now; the cluster's condition PolicyInSync says why")
+                format!("{self} now; see the cluster's PolicyInSync condition")
             }
             Self::Refused { .. } | Self::Contended | Self::Owned(_) | Self::Unseen(_) => {
                 self.chain()
@@ -99,7 +99,7 @@ impl SyncError {
         }
     }
 
-    /// The message with those of its sources, for people.
+    /// The message, followed by those of its sources.
     #[must_use]
     pub fn chain(&self) -> String {
         match self {
@@ -124,10 +124,10 @@ impl From<&SyncError> for PushFailure {
     }
 }
 
-/// One cluster's policy on its way to the brokers.
+/// Syncs one cluster's policy to its brokers.
 #[derive(Debug, Default)]
 pub struct PolicySync {
-    /// What the brokers held when they were last seen.
+    /// The brokers' last known records.
     known: Option<RecordSet>,
     /// The records that differed when the brokers were asked.
     differing: Option<HashSet<RecordKey>>,
@@ -138,11 +138,11 @@ pub struct PolicySync {
 
 /// Why one attempt did not succeed.
 enum Attempt {
-    /// The policy moved: compare again.
+    /// The policy changed concurrently: compare again.
     Moved,
-    /// This broker can't; another may.
+    /// This broker failed; another may succeed.
     NextBroker(Box<AdminError>),
-    /// None will.
+    /// Every broker would reject the change.
     Refused(Box<AdminError>),
     /// It would remove or replace these integrations.
     Unseen(Vec<Record>),
@@ -188,13 +188,13 @@ impl PolicySync {
         result.ok()
     }
 
-    /// Makes the brokers' policy equal to `desired`; sends nothing when it is.
+    /// Makes the brokers' policy equal to `desired`. Sends nothing if it already is.
     ///
-    /// `brokers` are asked in order (give the leader first: it saves a hop); `applied` is the revision that one of them was seen to
-    /// have applied a moment ago, if it was. Safe to repeat and to drop at any time.
+    /// `brokers` are tried in order (put the leader first to save a hop). `applied` is a revision
+    /// recently observed on one of them, if any. Idempotent and cancel-safe.
     ///
     /// # Errors
-    /// [`SyncError`]: see its variants. Some changes of several may have been committed then.
+    /// [`SyncError`]. Some of the changes may already be committed.
     pub async fn push(
         &mut self,
         admin: &dyn BrokerAdmin,
@@ -236,8 +236,8 @@ impl PolicySync {
         Err(SyncError::NoBroker { source: last })
     }
 
-    /// The keys of the records in which the brokers differed from what was wanted, whenever they
-    /// were asked since they last had it all; `None`: they were not asked.
+    /// The keys of all records found to differ since the brokers were last in sync; `None` if they
+    /// have not been compared.
     #[must_use]
     pub const fn differing(&self) -> Option<&HashSet<RecordKey>> {
         self.differing.as_ref()
@@ -357,7 +357,7 @@ async fn differing_access(
     Ok(running)
 }
 
-/// The changes from what the brokers are known to have: no question is asked.
+/// Computes the changes from the brokers' known records, without a request.
 fn changes_from(desired: &RecordSet, known: &RecordSet) -> Result<Vec<PolicyChange>, Attempt> {
     let theirs = known.digests();
     let buckets = desired.differing_buckets(&theirs).map_err(|_| Attempt::Moved)?;

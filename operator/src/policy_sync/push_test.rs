@@ -1,4 +1,4 @@
-//! Pushing to brokers in memory: nothing when equal, one change for an edit, whatever happened before.
+//! Tests pushes to in-memory brokers: none when in sync, one change per edit, from any state.
 
 use std::time::Duration;
 

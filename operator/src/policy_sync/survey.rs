@@ -1,4 +1,4 @@
-//! Asks the brokers for their statuses. IO.
+//! Polls the brokers' statuses. IO.
 
 use std::time::Duration;
 
@@ -9,14 +9,15 @@ use tokio::time::Instant;
 
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 
-/// How often brokers are asked while a change is fresh.
+/// The poll interval just after a change.
 const FAST_POLL: Duration = Duration::from_millis(20);
-/// How long a change counts as fresh.
+/// How long fast polling lasts.
 const FRESH: Duration = Duration::from_secs(3);
-/// How often brokers are asked after that.
+/// The poll interval afterwards.
 const SLOW_POLL: Duration = Duration::from_millis(250);
 
-/// Asks all brokers at once. A broker without an answer counts as silent if `may_have_clients` says so of its name.
+/// Queries all brokers concurrently. An unreachable broker counts as silent if `may_have_clients`
+/// is true for its name.
 pub async fn survey(
     admin: &dyn BrokerAdmin,
     brokers: &[BrokerEndpoint],

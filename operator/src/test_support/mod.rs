@@ -1,6 +1,5 @@
-//! What tests of this crate, unit and integration, share: stand-ins for real brokers, a running
-//! operator, and the set-up of a real API server. In no product: it is compiled for tests and
-//! behind the feature `test-support` only.
+//! Shared test helpers: fake brokers, an in-process operator, and API server setup. Compiled only
+//! for tests and with the `test-support` feature.
 
 mod admission;
 mod api_server;

@@ -1,4 +1,4 @@
-//! An operator in this process, whose brokers are in memory.
+//! An in-process operator with fake brokers.
 
 use std::sync::Arc;
 use std::time::Duration;

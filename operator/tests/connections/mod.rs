@@ -1,4 +1,4 @@
-//! Connections to the API server that go silent: neither closed nor answered, while new ones work.
+//! Tests API server connections that stall without closing, while new connections work.
 
 mod proxy;
 mod real;

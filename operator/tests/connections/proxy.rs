@@ -1,4 +1,4 @@
-//! A TCP proxy whose connections can go silent, and the API server in memory behind a socket.
+//! A TCP proxy that can stall connections, in front of the in-memory API server.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! The same with a real API server, TLS and all: the one of the kubeconfig at `DUNLIN_TEST_APISERVER`.
+//! Tests stalled TLS connections to a real API server (kubeconfig in `DUNLIN_TEST_APISERVER`).
 
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, PostParams};

@@ -1,6 +1,6 @@
-//! The same against a real API server: the one of the kubeconfig at `DUNLIN_TEST_APISERVER`.
+//! Controller tests against a real API server (kubeconfig in `DUNLIN_TEST_APISERVER`).
 //!
-//! What only it does is tested here: defaults, normal forms, server-side apply, ownership.
+//! They cover behaviour that the mock lacks: defaults, normalisation, server-side apply, ownership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 
 use super::api_server_waits::until;
 
-/// The operator as the API server knows it: with the rights that the chart gives it, and no other.
+/// The operator's ServiceAccount, with only the permissions that the chart grants.
 const OPERATOR: (&str, &str) = ("dunlin-system", "mqtt-operator");
 pub(super) const DEADLINE: Duration = Duration::from_secs(120);
 /// The kinds whose objects must not change when the operator restarts.
@@ -102,7 +102,7 @@ fn odd_forms() -> serde_json::Value {
 /// A client for each of the two accounts of a test.
 pub(super) struct Accounts {
     pub(super) admin: Client,
-    /// Has only the rights that the chart grants.
+    /// Has only the permissions that the chart grants.
     pub(super) operator: Client,
 }
 

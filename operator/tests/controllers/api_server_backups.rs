@@ -235,7 +235,7 @@ async fn back_up(world: &World, claim: &Path) -> PathBuf {
     claim.join(archive.name)
 }
 
-/// Waits until the Jobs, their rights and a Secret with copies of keys are gone.
+/// Waits until the Jobs, their RBAC objects and a Secret with key copies are deleted.
 async fn until_tidy(world: &World, keys: &str) {
     until(async || {
         let all = ListParams::default();
@@ -249,7 +249,7 @@ async fn until_tidy(world: &World, keys: &str) {
 
 async fn restore_by_jobs(world: &World, claim: &Path, archive: &Path, origin: &str) {
     let mut source = json!({"name": "nightly", "at": archive.file_name().and_then(|n| n.to_str())});
-    says(world, "MqttCluster", "fleet", "names MqttBackup weekly").await;
+    says(world, "MqttCluster", "fleet", "refers to MqttBackup weekly").await;
     put(world, "MqttCluster", "fleet", json!({"foundedFrom": {"backup": source}})).await;
     run_job(world, claim, None, "unlimited").await;
     says(world, "MqttCluster", "fleet", "ForeignArchive").await;

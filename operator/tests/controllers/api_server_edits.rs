@@ -1,4 +1,4 @@
-//! What others do to an operator's objects and namespaces on a real API server.
+//! Tests third-party changes to the operator's objects and namespaces on a real API server.
 
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding, Subject};
@@ -49,7 +49,7 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     let probe = json!({"metadata": {"name": "probe"}, "spec": {"clusterRef": {"name": "fleet"}}});
     let probe: MqttUser = serde_json::from_value(probe).expect("a user");
     let dry_run = PostParams { dry_run: true, ..PostParams::default() };
-    // A policy takes a moment until it is in force.
+    // An admission policy takes a moment to become active.
     let given = async || users.create(&dry_run, &probe).await.expect("taken").metadata.finalizers;
     until("a finalizer is given", given, Option::is_some).await;
     let running = world.start_with_defaults().await;
@@ -62,7 +62,7 @@ async fn on_a_real_api_server_that_gives_users_their_finalizer_the_operator_writ
     assert_eq!(writes.get(), 1);
 }
 
-/// Gives the operator its rights in one namespace, as the chart was rendered.
+/// Grants the operator the rendered chart's permissions in one namespace.
 async fn grant(client: &Client, namespace: &str) {
     let rendered = include_str!("../../../charts/golden/namespaced.golden.yaml");
     let params = PostParams::default();

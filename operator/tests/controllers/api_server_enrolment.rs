@@ -1,4 +1,4 @@
-//! `spec.enrolment` on a real API server: its rules, and who keeps its CA.
+//! Tests `spec.enrolment` on a real API server: validation rules and CA Secret ownership.
 
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use kube::api::{DeleteParams, Patch, PatchParams};

@@ -1,4 +1,4 @@
-//! Secrets of sources, and the editors of rights, on a real API server.
+//! Tests identity provider Secrets and access policy editors on a real API server.
 
 use broker_policy::RecordKey;
 use k8s_openapi::api::core::v1::{Pod, Secret};

@@ -1,4 +1,4 @@
-//! The Secrets of CAs are deleted and emptied on a real API server, and both ways back are taken.
+//! Tests both recovery options for deleted or emptied CA Secrets on a real API server.
 
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::api::events::v1::Event;
@@ -58,7 +58,7 @@ async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_the_users_word
     for name in ["fleet-ca", "fleet-enrolment-ca"] {
         let mut copy = world.secret(name).await;
         secrets.delete(name, &DeleteParams::default()).await.expect("deleted");
-        let message = world.until_loss_is_told(name, "it is gone").await;
+        let message = world.until_loss_is_told(name, "it is missing or empty").await;
         let command = format!("kubectl -n {} replace --force -f {name}.yaml", world.namespace);
         assert!(message.contains(&command), "{message}");
         // As that command does.
@@ -71,7 +71,7 @@ async fn on_a_real_api_server_a_lost_ca_waits_for_its_copy_or_for_the_users_word
     running.stop().await;
     edit(secrets.clone(), "fleet-ca", json!({"data": null})).await;
     let running = world.start();
-    let message = world.until_loss_is_told("fleet-ca", "it is gone or empty").await;
+    let message = world.until_loss_is_told("fleet-ca", "it is missing or empty").await;
     assert_eq!(in_force().await, before);
     edit(clusters, "fleet", confirmation_in(&message)).await;
     let is_new = |bundle: &Value| bundle["data"] != before[0];

@@ -1,4 +1,4 @@
-//! Sinks, rules, bridges and streams on a real API server, with the rights that the chart grants.
+//! Tests sinks, rules, bridges and streams on a real API server, with the chart's RBAC rules.
 
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use operator_api::latest::MqttCluster;

@@ -1,4 +1,4 @@
-//! What kubectl, GitOps tools, autoscalers and a LimitRange do to the resources, on a real API server.
+//! Tests kubectl, GitOps tools, autoscalers and a LimitRange on a real API server.
 
 use std::path::Path;
 

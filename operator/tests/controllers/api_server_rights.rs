@@ -1,4 +1,4 @@
-//! Rights that are taken away, on a real API server.
+//! Tests the revocation of access on a real API server.
 
 use broker_policy::{Record, RecordKey};
 use broker_revocation::{KeyId, REVOCATION_LEVEL, Reason, Revocation};
@@ -176,7 +176,7 @@ async fn on_a_real_api_server_a_secret_that_comes_after_its_user_is_said_to_lack
     world.apply(json!({})).await;
     world.create_user("valve", json!({"x509": {"csrSecretRef": {"name": "csr"}}})).await;
     let running = world.start();
-    world.until_user_says("valve", "the Secret csr is not there").await;
+    world.until_user_says("valve", "the Secret csr does not exist").await;
     create(world.api::<Secret>(), json!({"metadata": {"name": "csr"}})).await;
     world.until_user_says("valve", "lacks a label").await;
     running.stop().await;

@@ -26,7 +26,7 @@ fn binding<K: DeserializeOwned>(name: &str, role: &str, groups: &[&str]) -> K {
     serde_json::from_value(binding).expect("binding")
 }
 
-/// The user `a-GROUP`, who has only the rights of that group.
+/// The user `a-GROUP`, who has only that group's permissions.
 fn kubeconfig(group: &str) -> Kubeconfig {
     let path = std::env::var("DUNLIN_TEST_APISERVER").expect("path");
     let mut kubeconfig = Kubeconfig::read_from(path).expect("kubeconfig");
@@ -71,7 +71,7 @@ fn has(text: &str, part: &str) {
 
 #[tokio::test]
 async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
-    const CERTIFIED: &str = "could not connect to the admin API";
+    const CERTIFIED: &str = "cannot connect to the admin API";
     let Some(accounts) = clients().await else { return };
     let world = World::new(accounts, "roles").await;
     let (namespace, params) = (&*world.namespace, PostParams::default());
@@ -101,7 +101,7 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
     has(&whoami(&world, "administrator").await, CERTIFIED);
     world.brokers.set_feature_level(4);
     has(&whoami(&world, "viewer").await, CERTIFIED);
-    has(&whoami(&world, "reader").await, "RBAC gives you no role");
+    has(&whoami(&world, "reader").await, "RBAC grants you no role");
     let refusal = whoami(&world, "outsider").await;
     has(&refusal, "cannot create resource \"certificatesigningrequests\"");
     has(&refusal, "a ClusterRoleBinding to the chart's ClusterRole mqtt-operator-api-login");
@@ -122,7 +122,7 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
         .await
         .expect("approved");
     let running = world.start();
-    has(&answer(&api, &name).await, "RBAC gives you no role");
+    has(&answer(&api, &name).await, "RBAC grants you no role");
     running.stop().await;
 
     let own = ListParams::default().labels(&format!("{}={namespace}", access::NAMESPACE_LABEL));

@@ -1,4 +1,4 @@
-//! MqttSchemas and their ConfigMaps on a real API server, with the rights that the chart grants.
+//! Tests MqttSchemas and their ConfigMaps on a real API server, with the chart's RBAC rules.
 
 use broker_admin_api::{SchemaFailure, SchemaTally, VersionTally};
 use broker_policy::Record;

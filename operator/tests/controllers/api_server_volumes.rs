@@ -80,7 +80,7 @@ async fn on_a_real_api_server_a_volume_without_an_annotation_is_taken_up_as_the_
     let running = world.start();
     world.until_reason("NoBrokerServes").await;
     // The pod counts as outdated until the StatefulSet's status names its revision.
-    let settled = "no broker has to be replaced for 0.1.0; 0 of 1 answer";
+    let settled = "no broker has to be replaced for 0.1.0; 0 of 1 are reachable";
     let is_settled = |cluster: &Value| Conditions::message(cluster, "Upgrading") == settled;
     until_object(settled, world.clusters(), "fleet", is_settled).await;
 

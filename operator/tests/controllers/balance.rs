@@ -1,4 +1,4 @@
-//! The load evens out when a broker comes back, and a restart of the operator repeats nothing.
+//! Tests rebalancing after a broker returns, and that an operator restart repeats no step.
 
 use super::world::World;
 
@@ -20,10 +20,10 @@ async fn a_broker_that_comes_back_gets_its_share_once_and_events_tell_of_it() {
     unevenly();
     let running = world.start();
     let is_told =
-        |world: &World| world.has_event("Normal Rebalanced: the load is even: fleet-0 has");
+        |world: &World| world.has_event("Normal Rebalanced: the load is balanced: fleet-0 has");
     world.until("the load is even", is_told).await;
     let begun =
-        "Normal Rebalancing: clients are moved to even the load: fleet-0 has 45, fleet-1 has 0";
+        "Normal Rebalancing: moving clients to rebalance the load: fleet-0 has 45, fleet-1 has 0";
     assert!(world.has_event(begun), "{:?}", world.cluster_events());
     running.stop().await;
 

@@ -1,4 +1,4 @@
-//! The warning about a spec that can't hold its own queues.
+//! Tests the warning for a spec whose resources are too small for its queues.
 
 use serde_json::json;
 

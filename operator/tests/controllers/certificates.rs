@@ -1,5 +1,5 @@
-//! Damaged certificate Secrets: told with what to change, and what was in force stays so, also
-//! after the operator was restarted.
+//! Tests damaged certificate Secrets: the status gives the remedy, and the active certificates
+//! remain, even after an operator restart.
 
 use std::num::NonZeroU32;
 
@@ -72,8 +72,8 @@ async fn damaged_leaves_are_issued_anew() {
         let (world, running) = after(change, is_restarted).await;
         for secret in ["fleet-server", "fleet-admin", "fleet-peer-1"] {
             let note = format!(
-                "Normal CertificateIssued: issued the certificate in Secret {secret}: the one \
-                 before can't be used"
+                "Normal CertificateIssued: issued the certificate in Secret {secret}: the previous \
+                 certificate can't be used"
             );
             world.until("it is issued anew and told", |world| world.has_event(&note)).await;
         }

@@ -1,4 +1,4 @@
-//! Days and years pass on the operator's clock: renewals, thresholds, old CAs and revocation lists.
+//! Advances the operator's clock to test renewals, expiry thresholds, old CAs and CRLs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! A company's CA, and the parts of cert-manager that the tests play themselves.
+//! A simulated corporate CA and cert-manager.
 
 use std::time::Duration;
 

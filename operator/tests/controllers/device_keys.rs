@@ -42,7 +42,7 @@ async fn until_certified(world: &World, request: &[u8]) {
 async fn a_device_keeps_its_key_and_a_bad_request_keeps_its_certificate() {
     let (world, running) = World::ready_at(3).await;
     apply_valve(&world, &json!({"csrSecretRef": {"name": "request"}}));
-    world.until_user_says("valve", "CredentialsMissing", "the Secret request is not there").await;
+    world.until_user_says("valve", "CredentialsMissing", "the Secret request does not exist").await;
     let request = signing_request("whoever");
     give_request(&world, &request);
     until_certified(&world, &request).await;
@@ -130,7 +130,7 @@ async fn an_issuer_counts_once_the_cluster_offers_it_and_brokers_pin_the_key() {
 
     offer(&world, &company);
     let request = asked(&world).await;
-    world.until_user_says("valve", "CertificatePending", "waits for approval").await;
+    world.until_user_says("valve", "CertificatePending", "is waiting for approval").await;
     assert!(pinned(&world).is_none() && entry(&world, "tls.key").is_empty());
     answer(&world, json!({"certificate": encoded(&company.client("valve", &request, 0))}));
     until_certified(&world, &request).await;
@@ -188,8 +188,8 @@ async fn a_renewal_keeps_the_key_and_a_failed_one_keeps_the_certificate() {
             json!({"conditions": [condition("Denied", "True", "Policy", "")]}),
             "it was denied: Policy",
         ),
-        (json!({"conditions": [approved, sealed]}), "refused it: It is sealed. Remove the cause"),
-        (json!({"certificate": encoded(&stranger)}), "does not lead to a CA in caSecretRef"),
+        (json!({"conditions": [approved, sealed]}), "refused it: It is sealed. Fix the cause"),
+        (json!({"certificate": encoded(&stranger)}), "does not chain to a CA in caSecretRef"),
         (json!({"certificate": encoded(&aged)}), "due for renewal already"),
     ] {
         answer(&world, status);

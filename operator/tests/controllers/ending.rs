@@ -1,4 +1,4 @@
-//! The end of a namespace in which the operator has its rights by a Role.
+//! Tests the deletion of a namespace in which a Role grants the operator's permissions.
 
 use operator::test_support::{Running, settings};
 use serde_json::json;

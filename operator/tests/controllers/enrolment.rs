@@ -63,7 +63,7 @@ async fn the_operator_makes_a_ca_opens_the_port_and_passes_on_good_tokens() {
     assert!(names.contains(&"fleet-enrolment.iot.svc".to_owned()), "{names:?}");
 
     put_secret(&world, "tokens", &[("tokens", "0123456789abcdef name=*\nshort")]);
-    until_said(&world, "line 2: a token has at least 16").await;
+    until_said(&world, "line 2: a token must have at least 16").await;
     assert_eq!(copy(&world, "tokens.tokens").unwrap(), "0123456789abcdef name=*\n");
     put_secret(&world, "tokens", &[("tokens", "")]);
     let is_empty = |world: &World| copy(world, "tokens.tokens").is_some_and(|it| it.is_empty());
@@ -145,11 +145,11 @@ async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
     let (before, cut_behind) = (copies(), [ca, &ca[..300]].concat());
     let cases: [(&str, &str, &[u8], &str); 6] = [
         ("mine", "tls.crt", &other["client.crt"], "tls.key does not belong"),
-        ("mine", "previous.crt", &cut_behind, "previous.crt is cut off"),
-        ("works", "ca.crt", &ca[..300], "ca.crt is cut off"),
-        ("works", "ca.crt", no_ca, "ca.crt holds no CA any more"),
-        ("works", "ca.crl", &list[..100], "ca.crl is cut off"),
-        ("factory", "ca.crt", no_ca, "ca.crt holds no CA any more"),
+        ("mine", "previous.crt", &cut_behind, "previous.crt is truncated"),
+        ("works", "ca.crt", &ca[..300], "ca.crt is truncated"),
+        ("works", "ca.crt", no_ca, "ca.crt no longer contains a CA"),
+        ("works", "ca.crl", &list[..100], "ca.crl is truncated"),
+        ("factory", "ca.crt", no_ca, "ca.crt no longer contains a CA"),
     ];
     for (name, key, content, says) in cases {
         give(name, (key, content));
@@ -224,7 +224,7 @@ async fn a_new_ca_enrols_once_all_brokers_trust_it_and_the_old_one_outlasts_its_
     let has_switched = |world: &World| fingerprints(world, "tls.crt") != old;
     until_phase(&world, "Issuing", &[2], "fleet-0 does not enrol with the new CA").await;
     assert!(has_switched(&world) && fingerprints(&world, "previous.crt").contains(&old[0]));
-    let status = until_phase(&world, "Retiring", &[0, 1, 2], "old CAs stay").await;
+    let status = until_phase(&world, "Retiring", &[0, 1, 2], "old CAs remain trusted").await;
     let until: Timestamp = status["certificates"][6]["until"].as_str().unwrap().parse().unwrap();
     assert!(until > began + Duration::from_hours(8760), "it issued for a year: {until}");
 

@@ -1,4 +1,4 @@
-//! Certificates near their end. The clock is a parameter, or the certificates are backdated.
+//! Tests expiring certificates, with an injected clock or backdated certificates.
 
 use std::time::Duration;
 
@@ -346,8 +346,8 @@ async fn the_next_update_of_a_list_in_a_secret_ends_the_budget_where_it_locks_de
         world.set_spec("authentication", json!([{"name": "plant", "certificates": source}]));
         let wanted = days_left.map(|days| {
             json!({"until": at(today + days * DAY).to_string(), "breaksFirst":
-                "brokers refuse the devices of the source \"plant\": the revocation list in \
-                 Secret works, entry ca.crl, passes its next update"})
+                "brokers refuse the devices of identity provider \"plant\": the CRL in Secret \
+                 works, entry ca.crl, passes its next update"})
         });
         let is_as_wanted = |world: &World| {
             let budget = world.cluster()["status"]["operatorDownBudget"].take();

@@ -122,13 +122,13 @@ async fn a_module_from_a_url_stays_in_force_until_a_good_one_replaces_it() {
     for (fields, reason, part) in [
         (second.replace("/2", "/1"), "DigestMismatch", "the module's SHA-256 is"),
         (second.replace("/2", "/3"), "FetchFailed", "404"),
-        (server.offer("/text", b"<html>"), "InvalidModule", "no WebAssembly module"),
+        (server.offer("/text", b"<html>"), "InvalidModule", "not a WebAssembly module"),
         (format!("{second}, secretRef: {{name: bad}}"), "StartFailed", "failed: [redacted]"),
-        ("module: {file: a.wasm}".to_owned(), "InvalidSpec", "only laptop mode"),
+        ("module: {file: a.wasm}".to_owned(), "InvalidSpec", "only in local mode"),
     ] {
         apply(&world, KEY, &fields);
         let message = until(&world, KEY, "Ready", reason).await;
-        assert!(message.contains(part) && message.contains("stays in force"), "{message}");
+        assert!(message.contains(part) && message.contains("remains active"), "{message}");
         assert!(held(&world).is_some_and(|held| held == large), "after {reason}");
     }
     running.stop().await;

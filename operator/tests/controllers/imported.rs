@@ -1,4 +1,4 @@
-//! Users from an import: they have only hashes, and the restored brokers know them before the operator does.
+//! Tests imported users, which have only hashes and reach restored brokers before the operator.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,4 @@
-//! Sources of identity, and records that others own.
+//! Tests identity providers, and records that other writers own.
 
 use broker_policy::RecordKey;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Secrets that devices depend on are deleted or replaced: no CA changes unasked, and nothing in silence.
+//! Tests lost or replaced Secrets: every loss is reported, and no CA changes unconfirmed.
 
 use serde_json::{Value, json};
 
@@ -42,8 +42,8 @@ async fn a_confirmation_that_stays_in_the_manifest_does_not_cover_the_next_loss(
     for _ in 0..2 {
         let before = roots(&world);
         world.delete(&format!("{SECRETS}/fleet-ca"));
-        until_told(&world, "Secret fleet-ca: it is gone").await;
-        assert!(world.cluster_message("Stalled").contains("fleet-ca: it is gone"));
+        until_told(&world, "Secret fleet-ca: it is missing or empty").await;
+        assert!(world.cluster_message("Stalled").contains("fleet-ca: it is missing or empty"));
         assert_eq!((roots(&world), world.secret("fleet-ca")), (before.clone(), Value::Null));
         confirm(&world).await;
         assert_ne!(roots(&world), before);
@@ -61,7 +61,7 @@ async fn no_ca_is_made_after_everything_was_pruned_while_no_operator_ran() {
         |path: &String| path.contains("/secrets/fleet-") || path.contains("/configmaps/");
     world.server.paths().into_iter().filter(is_pruned).for_each(|path| world.delete(&path));
     let running = world.start();
-    until_told(&world, "Secret fleet-ca: it is gone").await;
+    until_told(&world, "Secret fleet-ca: it is missing or empty").await;
     assert_eq!(roots(&world), Value::Null);
     world.server.put(&format!("{SECRETS}/fleet-ca"), |secret| *secret = copy);
     world.until("everything is ready again", World::is_all_ready).await;
@@ -79,9 +79,10 @@ async fn a_cluster_that_takes_up_volumes_gets_no_other_ca_than_theirs() {
     world.delete(&format!("{SECRETS}/fleet-ca"));
     world.apply_quickstart();
     let running = world.start();
-    let is_told = |world: &World| world.cluster_message("Ready").contains("fleet-ca: it is gone");
+    let is_told =
+        |world: &World| world.cluster_message("Ready").contains("fleet-ca: it is missing or empty");
     world.until("the loss is told", is_told).await;
-    assert!(world.cluster_message("Stalled").contains("fleet-ca: it is gone"));
+    assert!(world.cluster_message("Stalled").contains("fleet-ca: it is missing or empty"));
     confirm(&world).await;
     running.stop().await;
 }
@@ -112,7 +113,7 @@ async fn the_intermediates_below_a_brought_ca_are_not_made_again_unasked() {
     let device = |world: &World| world.secret("pump-2-mqtt")["data"]["tls.crt"].take();
     let before = device(&world);
     world.delete(&format!("{SECRETS}/fleet-ca-in-force"));
-    until_told(&world, "Secret fleet-ca-in-force: it is gone").await;
+    until_told(&world, "Secret fleet-ca-in-force: it is missing or empty").await;
     assert_eq!(device(&world), before);
     confirm(&world).await;
     world.until("the device has a new certificate", |world| device(world) != before).await;
@@ -174,7 +175,7 @@ async fn a_cluster_that_takes_up_volumes_waits_for_their_enrolment_ca() {
     world.apply_cluster(spec);
     let running = world.start();
     for (name, copy) in [("fleet-ca", root), (ENROLMENT_CA, enrolment)] {
-        until_told(&world, &format!("Secret {name}: it is gone")).await;
+        until_told(&world, &format!("Secret {name}: it is missing or empty")).await;
         assert_eq!(world.secret(name), Value::Null);
         world.server.put(&format!("{SECRETS}/{name}"), |secret| {
             *secret = copy.clone();
@@ -199,7 +200,7 @@ async fn the_brokers_copy_vouches_for_an_enrolment_ca_that_nothing_else_names() 
     world.server.put(&world.cluster_path(), |it| it["status"]["authority"] = Value::Null);
     world.delete(&format!("{SECRETS}/{ENROLMENT_CA}"));
     let running = world.start();
-    until_told(&world, "Secret fleet-enrolment-ca: it is gone").await;
+    until_told(&world, "Secret fleet-enrolment-ca: it is missing or empty").await;
     confirm(&world).await;
     running.stop().await;
 }

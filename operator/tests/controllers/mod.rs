@@ -63,11 +63,11 @@ async fn manifests_become_ready_and_what_they_own_is_there() {
     assert_eq!(cluster["status"]["founded"], true);
     assert_eq!(cluster["status"]["policy"]["users"], 2);
     for event in [
-        "Normal CertificateIssued: issued the certificate in Secret fleet-ca: there was none",
-        "Normal Bootstrap: fleet-0 founded the cluster",
-        "Normal AddLearner: fleet-1 joins without a vote",
-        "Normal Promote: fleet-2 has a vote",
-        "Normal Serving: Ready is True: all 3 brokers serve",
+        "Normal CertificateIssued: issued the certificate in Secret fleet-ca: no certificate existed",
+        "Normal Bootstrap: fleet-0 bootstrapped the cluster",
+        "Normal AddLearner: fleet-1 joined as a learner",
+        "Normal Promote: fleet-2 was promoted to voter",
+        "Normal Serving: Ready is True: all 3 brokers are serving",
     ] {
         world.until(event, |world| world.has_event(event)).await;
     }
@@ -180,7 +180,7 @@ async fn a_new_version_replaces_one_broker_at_a_time_the_leader_last() {
     world
         .until("Events say so", |world| {
             world.has_event("Normal VersionChanged: fleet-0 is replaced: VersionChanged")
-                && world.has_event("Normal TransferLeadership: fleet-0 hands leadership over")
+                && world.has_event("Normal TransferLeadership: fleet-0 is transferring leadership")
         })
         .await;
     let restarts = &running.metrics.disruptions;
@@ -196,8 +196,10 @@ async fn clients_are_moved_away_before_a_pod_is_replaced() {
     world.server.put(&world.cluster_path(), |cluster| cluster["spec"]["version"] = json!("0.2.0"));
     world
         .until("its clients are moved", |world| {
-            world.has_event("Normal Drain: fleet-2 moves its 300 clients away, 200 a second")
-                && world.cluster_message("Upgrading").contains("300 clients are still at fleet-2")
+            world.has_event("Normal Drain: fleet-2 is draining its 300 clients, 200 per second")
+                && world
+                    .cluster_message("Upgrading")
+                    .contains("300 clients are still connected to fleet-2")
         })
         .await;
     assert!(world.deleted_pods().is_empty(), "its clients are there still");
@@ -237,7 +239,7 @@ async fn a_scale_up_and_back_changes_one_member_at_a_time() {
     scale(3);
     world
         .until("the clients of the last are moved", |world| {
-            world.cluster_message("MembersAligned") == "9 clients are still at fleet-4"
+            world.cluster_message("MembersAligned") == "9 clients are still connected to fleet-4"
         })
         .await;
     world.brokers.set_connections("fleet-4", 0);

@@ -156,7 +156,7 @@ async fn a_pod_monitor_of_the_user_is_neither_changed_nor_deleted() {
         });
     })
     .await;
-    let event = "Warning MonitoringNotApplied: PodMonitor iot/fleet is there already";
+    let event = "Warning MonitoringNotApplied: PodMonitor iot/fleet already exists";
     world.until("it is reported", |world| world.has_event(event)).await;
     set_never(&world, "podMonitor");
     set_never(&world, "alerts");

@@ -1,4 +1,4 @@
-//! Brokers that find each other by the API server: the right to, for as long as one of them needs it.
+//! Tests that brokers have RBAC permissions for peer discovery for as long as any needs them.
 
 use serde_json::json;
 

@@ -102,7 +102,7 @@ async fn only_a_deletion_removes_a_record_even_across_a_restart() {
     apply(&world, "rule/hot", &RULE.replace("FROM", "FORM"));
     put_secret(&world, "db", &[]);
     let message = until(&world, "rule/hot", "Ready", "InvalidSql").await;
-    assert!(message.contains("line 1") && message.contains("stays in force"), "{message}");
+    assert!(message.contains("line 1") && message.contains("remains active"), "{message}");
     until(&world, "sink/db", "Ready", "SecretIncomplete").await;
     until(&world, "bridge/far", "Ready", "Running").await;
     assert_eq!(records(), before);
@@ -269,7 +269,7 @@ async fn a_broken_object_names_its_field_and_harms_no_other() {
         ("sink/odd", redis("odd"), "SecretIncomplete", "\"password\""),
         ("sink/huge", redis("huge"), "LimitReached", "768 KiB"),
         ("sink/big", format!("{SINK}, batch: {{bytesMax: 5Gi}}"), "InvalidSpec", "batch.bytesMax"),
-        ("rule/a", RULE.replace("db", "lost"), "TargetMissing", "\"lost\" is not in force"),
+        ("rule/a", RULE.replace("db", "lost"), "TargetMissing", "\"lost\" is not active"),
         ("rule/b", RULE.replace("db", "nope"), "TargetMissing", "has no MqttSink"),
         ("rule/c", RULE.replace("{clientid", "{temp"), "InvalidSpec", "actions[0].sink.statement"),
     ] {

@@ -1,4 +1,4 @@
-//! What the API server or a person keeps from happening: told with a reason, and nothing else stops.
+//! Tests that rejected or blocked operations are reported with a reason, and block nothing else.
 
 use std::sync::Arc;
 use std::time::Duration;

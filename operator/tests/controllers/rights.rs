@@ -1,12 +1,11 @@
-//! What users and rules are told: that they are enforced only while they are, why they aren't, and
-//! as Events what changed.
+//! Tests that the statuses and Events of users and ACLs reflect actual enforcement.
 
 use broker_policy::{Record, RecordKey};
 use serde_json::{Value, json};
 
 use super::world::World;
 
-/// Rules about whoever has a label.
+/// An ACL that selects users by label.
 fn by_kind(kind: &str) -> Value {
     let rule = json!({"effect": "Allow", "actions": ["Publish"], "topics": [kind]});
     json!({"clusterRef": {"name": "fleet"}, "rules": [rule],
@@ -333,7 +332,7 @@ async fn a_given_secret_without_its_label_is_told_apart_from_one_that_is_not_the
     world
         .until("both are told", |world| {
             says(world, "labelled", "the Secret mine lacks a label")
-                && says(world, "created", "the Secret theirs is not there")
+                && says(world, "created", "the Secret theirs does not exist")
         })
         .await;
     world.server.put("/api/v1/namespaces/iot/secrets/mine", |secret| {

@@ -1,4 +1,4 @@
-//! Plans, reverts and turns, across namespaces and restarts of the operator.
+//! Tests rollout plans, rollbacks and concurrency limits across namespaces and operator restarts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -82,7 +82,7 @@ async fn a_paused_plan_can_be_read_and_is_not_written_again_for_each_client() {
     world.apply_cluster(spec("0.2.0", json!({"paused": true})));
     until_reason(&world, "Upgrading", "Paused").await;
     let plan = world.cluster()["status"]["plan"].to_string();
-    assert!(plan.contains("clients: 2000; about 20s") && plan.contains("40s in all"), "{plan}");
+    assert!(plan.contains("clients: 2000; about 20s") && plan.contains("40s in total"), "{plan}");
     assert_eq!(writes_of_passes(&world, &running).await, [""; 0]);
     running.stop().await;
 }
@@ -163,10 +163,10 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
         };
         world.until(text, says).await;
     };
-    says("lab", "it is the turn of iot/fleet").await;
+    says("lab", "a rollout is in progress in iot/fleet").await;
     world.brokers.set_connections("fleet-2", 0);
     // One tenant's failure doesn't keep the image from another.
-    says("lab", "the operator went back").await;
+    says("lab", "the operator rolled back").await;
     apply("plant", MISSING_VERSION);
     says("plant", "failed in lab/fleet").await;
     world.until("new pods get the old image", |world| image(world, "plant") == "0.1.0").await;
@@ -207,7 +207,7 @@ async fn ready_waits_until_a_version_is_stable_so_that_a_revert_goes_back_one_ve
     world.until("it has proved stable", is_ready).await;
     apply(MISSING_VERSION);
     until_reason(&world, "Ready", "Reverted").await;
-    assert!(world.cluster_message("Ready").contains("went back to 0.1.1"));
+    assert!(world.cluster_message("Ready").contains("rolled back to 0.1.1"));
     running.stop().await;
 }
 

@@ -1,4 +1,4 @@
-//! Rotations of the authority, with an operator that is killed half-way through each phase.
+//! Tests CA rotations with an operator that is killed midway through each phase.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -142,7 +142,7 @@ async fn a_rotation_of_the_root_outlives_a_kill_in_each_phase() {
     let running = kill_half_way(&world, running, raise).await;
     let next_root = entry(&world, "fleet-ca", "next.root.crt");
     until_phase(&world, "Trusting", &[0, 1]).await;
-    assert_eq!(status(&world)["message"], "fleet-2 has not loaded the bundles of CAs yet");
+    assert_eq!(status(&world)["message"], "fleet-2 has not loaded the CA bundles yet");
     until_waiting(&world, &running, 1).await;
     assert_eq!(entry(&world, "fleet-server", "tls.crt"), server, "nothing is issued yet");
     let pod = world.server.object("/api/v1/namespaces/iot/pods/fleet-2").expect("the pod");

@@ -38,7 +38,8 @@ async fn a_refused_edit_says_why_and_leaves_the_schema_in_force() {
 
     apply_versions(&world, "{version: 1, jsonSchema: {type: numbr}}");
     let message = until(&world, KEY, "Ready", "InvalidSchema").await;
-    for part in ["spec.versions[0].jsonSchema: line 2, column", r#"`"type": "numbr"`"#, "in force"]
+    for part in
+        ["spec.versions[0].jsonSchema: line 2, column", r#"`"type": "numbr"`"#, "remains active"]
     {
         assert!(message.contains(part), "{message}");
     }
@@ -131,7 +132,7 @@ async fn schemas_that_wait_for_each_other_do_not_quote_each_other() {
         let select = format!("SELECT schema_check('{other}', payload) AS fits");
         apply(&world, own, &format!("topics: [b], transform: {select:?}"));
     }
-    let said = r#"spec.transform: MqttSchema "b" waits for a schema itself: see its status"#;
+    let said = r#"spec.transform: MqttSchema "b" is itself waiting for a schema: see its status"#;
     let says_it = |world: &World| World::message(&object(world, "schema/a"), "Compiled") == said;
     world.until(said, says_it).await;
     running.stop().await;

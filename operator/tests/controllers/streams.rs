@@ -85,7 +85,7 @@ async fn a_rule_needs_a_stream_that_keeps_its_topics() {
     assert_eq!(record(&world, FILL)["stream"], json!({"name": "other", "start": "first"}));
     apply(&world, "stream/other", &STREAM.replace("line/#", "line/1"));
     let message = until(&world, FILL, "Ready", "StreamMissing").await;
-    assert!(message.contains("doesn't keep all of \"line/+\""), "{message}");
+    assert!(message.contains("does not cover \"line/+\""), "{message}");
     running.stop().await;
 }
 

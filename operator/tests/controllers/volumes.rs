@@ -65,8 +65,7 @@ async fn a_cluster_that_is_deleted_and_applied_again_has_its_volumes_and_its_aut
         assert_eq!(world.secret("pump-2-mqtt")["data"], device, "devices keep their certificates");
         let founded = world.brokers.changes().split_off(changes);
         assert!(!founded.iter().any(|change| change.starts_with("bootstrap")), "{founded:?}");
-        let told =
-            format!("Normal VolumesTakenUp: takes up the volumes of the earlier cluster {id}");
+        let told = format!("Normal VolumesTakenUp: adopts the volumes of the earlier cluster {id}");
         world.until("it is told", |world| world.has_event(&told)).await;
         world.until("it is kept again", is_kept).await;
         running.stop().await;

@@ -1,4 +1,4 @@
-//! A Kubernetes in memory: API server, StatefulSet controller with kubelet, brokers.
+//! Test fixture: an in-memory API server, StatefulSet controller, kubelet and brokers.
 
 use std::cell::Cell;
 use std::sync::Arc;

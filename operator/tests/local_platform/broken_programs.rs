@@ -1,4 +1,4 @@
-//! Programs in the broker's place that don't do what a broker does.
+//! Tests local mode with faulty broker binaries.
 
 use super::support::Desk;
 
@@ -7,11 +7,11 @@ fn a_broker_that_crashes_is_started_again_later_and_later_and_its_log_is_shown()
     let script = "#!/bin/sh\nif [ \"$1\" = --version ]; then echo mqtt-broker 99.0.0; exit; fi\necho no room for a broker here >&2\nexit 3\n";
     let mut desk = Desk::with_script(script);
     desk.up();
-    desk.until_printed("fleet-0: ended with exit code 3; starting it again in 500 ms");
+    desk.until_printed("fleet-0: exited with code 3; restarting in 500 ms");
     desk.until_printed("no room for a broker here");
-    desk.until_printed("fleet-0: ended with exit code 3; starting it again in 1.0 s");
+    desk.until_printed("fleet-0: exited with code 3; restarting in 1.0 s");
     desk.until("a condition", || {
-        desk.condition("mqc", "fleet", "Available").1.contains("ended with exit code 3, ")
+        desk.condition("mqc", "fleet", "Available").1.contains("exited with code 3, ")
     });
     desk.stop();
 }
@@ -22,7 +22,10 @@ fn a_program_that_is_no_broker_is_named() {
     desk.up();
     assert_eq!(desk.ended(), Some(1));
     let printed = desk.printed();
-    assert!(printed.contains("is no mqtt-broker: --version says \"something else\""), "{printed}");
+    assert!(
+        printed.contains("is not mqtt-broker: --version printed \"something else\""),
+        "{printed}"
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `mqtt-operator plan`, and the capacity of a cluster on this machine.
+//! Tests `mqtt-operator plan`, and the capacity of a local cluster.
 
 use std::path::Path;
 use std::process::Command;
@@ -40,7 +40,7 @@ fn a_plan_has_the_same_sizes_as_text_json_and_manifest() {
     }
     let hardware = json["figures"]["hardware"].as_str().unwrap();
     for assumption in
-        ["5000 devices are offline for 1h", "1800000 in all", "30% headroom", hardware]
+        ["5000 devices are offline for 1h", "1800000 in total", "30% headroom", hardware]
     {
         assert!(text.contains(assumption), "{text}");
     }
@@ -48,7 +48,7 @@ fn a_plan_has_the_same_sizes_as_text_json_and_manifest() {
 
 #[test]
 fn a_rate_may_be_a_fraction() {
-    assert!(plan("--devices 600 --rate 1/60").unwrap().contains(" 10 deliveries a second"));
+    assert!(plan("--devices 600 --rate 1/60").unwrap().contains(" 10 deliveries per second"));
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn bad_input_to_a_plan_gets_a_message() {
         ("--offline 0.1", "as in 10%"),
         ("--headroom -1%", "--headroom must be"),
         ("--outage 2y", "as in 365d, 1h30m"),
-        ("--outage 500ms", "write whole seconds"),
+        ("--outage 500ms", "must be whole seconds"),
         ("--offline 50% --outage 48h --subscribers 1000", "--outage of at most 100000s"),
         ("--brokers 2", "--brokers must be from 3 to 15"),
         ("--filters 0", "--filters must be"),
@@ -133,7 +133,7 @@ fn the_benchmark_of_a_fleet_runs_with_tiny_sizes() {
     let table = run(&mut command).unwrap();
     for row in [
         "workers: 16",
-        "30 absent sessions",
+        "30 offline sessions",
         "12 messages of 512 B",
         "during a join",
         "when the leader dies",

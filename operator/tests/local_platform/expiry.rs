@@ -1,4 +1,4 @@
-//! Certificates near their end, and the operator-down budget, without Kubernetes.
+//! Tests expiring certificates and the operator-down budget in local mode.
 
 use std::time::Duration;
 

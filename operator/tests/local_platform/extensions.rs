@@ -1,4 +1,4 @@
-//! Modules from a ConfigMap and from a file in laptop mode, with a real broker.
+//! Tests modules from a ConfigMap and from a file in local mode, with a real broker.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_policy::records::Digest;

@@ -1,4 +1,4 @@
-//! `get`, `status` and `down` beside a running operator and without one.
+//! Tests `get`, `status` and `down` with and without a running operator.
 
 use super::support::Desk;
 
@@ -89,9 +89,13 @@ fn down_stops_what_runs_and_is_content_when_nothing_does() {
     assert!(down.status.success() && text(&down).contains("stopped in"), "{}", text(&down));
     assert_eq!(desk.ended(), Some(0));
     let again = desk.run("down", &[]);
-    assert!(again.status.success() && text(&again).contains("nothing runs"), "{}", text(&again));
+    assert!(
+        again.status.success() && text(&again).contains("no operator is running"),
+        "{}",
+        text(&again)
+    );
     let left = desk.run("get", &["mqc"]);
-    assert!(text(&left).contains("this is how it was left"), "{}", text(&left));
+    assert!(text(&left).contains("showing the last known status"), "{}", text(&left));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! From nothing to Ready, through crashes and restarts, to the end in order.
+//! Tests a local cluster's lifecycle: bootstrap, crashes, restarts and graceful shutdown.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -71,7 +71,7 @@ fn a_broker_that_is_killed_is_started_again() {
     desk.up_until_ready();
     let victim = desk.broker_pids()[1];
     test_kit::signal("KILL", victim);
-    desk.until_printed("was ended by signal 9; starting it again in 500 ms");
+    desk.until_printed("was terminated by signal 9; restarting in 500 ms");
     desk.until("another process", || !desk.broker_pids().contains(&victim));
     desk.is_ready_within("60s");
 }
@@ -121,7 +121,11 @@ fn a_lost_disk_comes_back_under_another_identity() {
     std::fs::remove_dir_all(desk.state("data/fleet-2")).unwrap();
     desk.up_until_ready();
     assert_ne!(identity(&desk), before);
-    assert!(desk.printed().contains("is no member any more: LostDisk"), "{}", desk.printed());
+    assert!(
+        desk.printed().contains("was removed from the cluster: LostDisk"),
+        "{}",
+        desk.printed()
+    );
 }
 
 #[test]

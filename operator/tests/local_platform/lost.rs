@@ -1,4 +1,4 @@
-//! Folders that devices depend on are removed from the state folder.
+//! Tests the removal of Secrets that devices depend on from the state directory.
 
 use super::support::Desk;
 
@@ -14,7 +14,7 @@ fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_tol
     }
     desk.up();
     let message = || desk.condition("mqc", "fleet", "CertificatesValid").1;
-    desk.until("the loss is told", || message().contains("fleet-ca: it is gone"));
+    desk.until("the loss is told", || message().contains("fleet-ca: it is missing or empty"));
     let stalled = || desk.condition("mqc", "fleet", "Stalled").0;
     assert_eq!(stalled(), "True");
     assert!(!desk.state("secrets/fleet-ca").exists());
@@ -24,7 +24,7 @@ fn a_removed_ca_is_replaced_only_on_the_users_word_and_a_removed_password_is_tol
     let confirmed =
         format!("replicas: 1\n  tls: {{authority: {{rotation: {{replaceLost: {id}}}}}}}");
     desk.edit("cluster.yaml", "replicas: 1", &confirmed);
-    desk.until_printed("a lost CA is given up");
+    desk.until_printed("a lost CA was replaced");
     desk.until_printed("the password or key of pump-17 has changed");
     desk.is_ready_within("120s");
     assert_ne!(stalled(), "True");

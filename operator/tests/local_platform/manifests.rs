@@ -1,4 +1,4 @@
-//! Edits while it runs: enforced when they are good, said what to change when they are not.
+//! Tests live manifest edits: valid ones are enforced, invalid ones are reported with a remedy.
 
 use super::support::{Desk, is_alive};
 
@@ -39,14 +39,14 @@ fn a_bad_manifest_says_what_to_change_and_stops_nothing_else() {
     let Some(mut desk) = Desk::with_one_broker() else { return };
     desk.up_until_ready();
     desk.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");
-    desk.until_printed("authentication takes exactly one of password and x509");
+    desk.until_printed("authentication requires exactly one of password and x509");
     desk.edit("acl.yaml", "telemetry", "measurements");
     desk.until_printed("MqttAcl pumps changed (acl.yaml): enforced");
     let status = desk.run("status", &[]);
     assert!(!status.status.success());
     assert!(String::from_utf8_lossy(&status.stdout).contains("refused: users.yaml:"));
     desk.edit("users.yaml", "password: {}\n    x509: {}", "password: {}");
-    desk.until_printed("nothing is wrong with them any more");
+    desk.until_printed("all errors are resolved");
     desk.is_ready_within("30s");
 }
 
@@ -76,7 +76,7 @@ fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_ru
         ),
     );
     let wrong = [
-        ("no-yaml.yaml:", "no YAML"),
+        ("no-yaml.yaml:", "invalid YAML"),
         ("no-text.yaml: ", "UTF-8"),
         ("typo.yaml:", "spec.grups"),
         ("filter.yaml:", "#"),
@@ -101,7 +101,7 @@ fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_ru
             desk.remove(file.trim_end_matches([':', ' ']));
         }
     }
-    desk.until_printed("nothing is wrong with them any more");
+    desk.until_printed("all errors are resolved");
     desk.is_ready_within("30s");
 }
 
@@ -115,7 +115,7 @@ fn what_only_the_operator_can_see_becomes_a_condition_of_that_object() {
     );
     desk.up();
     desk.until("the user to have a condition", || {
-        desk.condition("mqu", "chosen", "Ready").1.contains("the Secret chosen is not there")
+        desk.condition("mqu", "chosen", "Ready").1.contains("Secret chosen not found")
     });
     assert!(desk.condition("mqu", "lost", "Ready").1.contains("elsewhere"));
     desk.until("the others to be Ready", || desk.condition("mqu", "pump-17", "Ready").0 == "True");
@@ -147,17 +147,18 @@ fn brokers_are_added_and_removed_while_the_others_run_on() {
     desk.up_until_ready();
     let before = desk.broker_pids();
     desk.edit("cluster.yaml", "replicas: 3", "replicas: 5");
-    desk.until_printed("MqttCluster fleet changed (cluster.yaml): in force after ");
+    desk.until_printed("MqttCluster fleet changed (cluster.yaml): applied after ");
     desk.is_ready_within("60s");
     let with_five = desk.broker_pids();
     assert_eq!((with_five.len(), &with_five[..3]), (5, &before[..]), "nobody was restarted");
-    let aligned = ("True".to_owned(), "3 of 5 brokers vote, the others follow".to_owned());
+    let aligned =
+        ("True".to_owned(), "3 of 5 brokers are voters, the others are learners".to_owned());
     desk.until("two to follow", || desk.condition("mqc", "fleet", "MembersAligned") == aligned);
     assert_eq!(desk.ready_cluster()["status"]["readyBrokers"], "5/5");
 
     desk.edit("cluster.yaml", "replicas: 5", "replicas: 5\n  voters: 5");
     desk.until("all to vote", || {
-        desk.condition("mqc", "fleet", "MembersAligned").1 == "every broker has its vote"
+        desk.condition("mqc", "fleet", "MembersAligned").1 == "every broker is a voter"
     });
     desk.edit("cluster.yaml", "replicas: 5\n  voters: 5", "replicas: 3");
     desk.until("the two to end", || with_five[3..].iter().all(|pid| !is_alive(*pid)));
@@ -165,7 +166,9 @@ fn brokers_are_added_and_removed_while_the_others_run_on() {
     assert!(before.iter().all(|pid| is_alive(*pid)), "the others ran on");
     assert_eq!(desk.ready_cluster()["status"]["brokers"].as_array().unwrap().len(), 3);
     let printed = desk.printed();
-    for step in ["fleet-4: follows without a vote: NotWanted", "is no member any more: NotWanted"] {
+    for step in
+        ["fleet-4: was demoted to learner: NotWanted", "was removed from the cluster: NotWanted"]
+    {
         assert!(printed.contains(step), "{step} in\n{printed}");
     }
 }
@@ -177,12 +180,12 @@ fn another_configuration_restarts_the_brokers_one_at_a_time() {
     desk.up_until_ready();
     let before = desk.broker_pids();
     desk.edit("cluster.yaml", "rollout:", "sessions: {inflightMax: 50}\n  rollout:");
-    desk.until_printed("MqttCluster fleet changed (cluster.yaml): in force after ");
+    desk.until_printed("MqttCluster fleet changed (cluster.yaml): applied after ");
     desk.is_ready_within("30s");
     let after = desk.broker_pids();
     assert!(before.iter().all(|pid| !after.contains(pid)), "{before:?} {after:?}");
     let printed = desk.printed();
-    let restarts = printed.lines().filter(|line| line.contains("is restarted: TemplateChanged"));
+    let restarts = printed.lines().filter(|line| line.contains("restarting: TemplateChanged"));
     assert_eq!(restarts.count(), 3, "{printed}");
 }
 
@@ -193,7 +196,7 @@ fn a_deleted_cluster_stops_its_brokers_and_comes_back_with_all_it_had() {
     let id = desk.object("mqc", "fleet")["status"]["clusterID"].clone();
     let text = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}\nspec: {version: 0.1.0, replicas: 3}\n";
     desk.remove("cluster.yaml");
-    desk.until_printed("deleted: its brokers are stopped");
+    desk.until_printed("deleted: stopping its brokers");
     desk.until("the brokers to end", || desk.printed().matches(": stopped in ").count() == 3);
     desk.write("cluster.yaml", text);
     desk.until("the cluster to be Ready", || desk.condition("mqc", "fleet", "Ready").0 == "True");

@@ -1,4 +1,4 @@
-//! `import` and `export` with files as people have them.
+//! Tests `import` and `export` with realistic files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -78,7 +78,7 @@ fn a_copied_volume_is_imported_into_private_files_that_nothing_overwrites() {
     }
     folder.run("import volume/config/mosquitto.conf -o again").unwrap();
     for line in ["import volume --name other", "export again -o imported"] {
-        assert!(folder.run(line).unwrap_err().contains("name another one with --output"));
+        assert!(folder.run(line).unwrap_err().contains("choose another with --output"));
     }
     assert_eq!(folder.read("imported/cluster.yaml"), folder.read("again/cluster.yaml"));
 }
@@ -94,14 +94,14 @@ fn files_outside_a_copy_are_read_only_on_request() {
     folder.refuses("import copy", "add --in-place");
     folder.write("copy/one/passwd", "");
     folder.write("copy/two/passwd", "");
-    folder.refuses("import copy", "copy the right one");
+    folder.refuses("import copy", "copy the correct file");
     assert!(folder.run("import copy --in-place").unwrap().contains("users: 7"));
 }
 
 #[test]
 fn bad_input_of_an_import_says_what_to_do_and_writes_nothing() {
     let folder = Folder::with_volume();
-    folder.refuses("import volume/data", "name the configuration file");
+    folder.refuses("import volume/data", "specify the configuration file");
     folder.refuses("import volume --name Fleet", "lower-case");
     folder.refuses("import volume --replicas 2", "1, or 3 to 15");
     folder.refuses("import volume --database gone.db", "gone.db");
@@ -110,7 +110,7 @@ fn bad_input_of_an_import_says_what_to_do_and_writes_nothing() {
     for (content, advice) in [
         (&newer[..], "has version 7"),
         (&DATABASE[..100], "copy the file again"),
-        (b"SQLite format 3", "no mosquitto.db"),
+        (b"SQLite format 3", "not a mosquitto.db"),
     ] {
         folder.write("volume/data/mosquitto.db", content);
         folder.refuses("import volume", advice);
@@ -134,7 +134,7 @@ fn an_export_takes_one_cluster_from_a_list_and_refuses_a_cut_backup() {
     folder.refuses("export all.json", "--cluster: iot/mosquitto, other/mosquitto");
     folder.refuses("export imported/users.yaml", "no MqttCluster");
     folder.write("cut", &folder.read("imported/state.backup")[..400]);
-    folder.refuses("export imported --backup cut", "take another copy");
+    folder.refuses("export imported --backup cut", "use another copy");
     folder.run("export all.json --cluster iot/mosquitto --backup imported/state.backup --prefix /etc/m").unwrap();
     assert_eq!(folder.read("exported/passwords"), passwords().as_bytes());
     assert!(folder.read("exported/mosquitto.db").starts_with(&DATABASE[..23]));

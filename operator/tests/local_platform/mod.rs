@@ -1,4 +1,5 @@
-//! `mqtt-operator local` as people use it: the program itself, real brokers where they are built, broken ones from scripts.
+//! End-to-end tests of `mqtt-operator local`, with real brokers if they are built, and scripts as
+//! faulty brokers.
 
 mod support;
 

@@ -47,9 +47,9 @@ fn a_device_connects_with_its_own_key_and_a_name_gets_its_own_chain() {
     desk.up_until_ready();
     desk.until_printed(
         "spec.tls.authority.issuerRef, spec.tls.serverCertificates[].issuerRef, \
-         spec.authentication[].certificates.issuerRef mean nothing",
+         spec.authentication[].certificates.issuerRef: ignored",
     );
-    desk.until_printed("spec.authentication.x509.issuerRef mean");
+    desk.until_printed("spec.authentication.x509.issuerRef: ignored");
     assert!(!desk.state("secrets/valve-mqtt/tls.key").exists());
 
     let (uri, own) = (desk.read("secrets/valve-mqtt/uri"), desk.state("secrets/valve-mqtt"));

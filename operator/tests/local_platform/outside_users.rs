@@ -35,15 +35,15 @@ fn the_commands_find_the_source_and_the_groups() {
     for (line, is_yes, part) in [
         // No cache has ann yet.
         ("export ann", true, "\"topics\": [\n    \"desk/ann\""),
-        ("forget ann", true, "the account at the source people"),
+        ("forget ann", true, "the account at identity provider people"),
         ("can ann publish desk/ann", true, "MqttAcl staff, spec.rules[0]"),
         ("can ann publish desk/bob", false, "Source:        people\nGroups:        staff"),
-        ("can eve publish desk/eve", false, "give --source and --group"),
+        ("can eve publish desk/eve", false, "specify --source and --group"),
         ("can eve publish desk/eve --source people --group staff", true, "MqttAcl staff"),
-        ("can eve publish desk/eve --source staff", false, "the sources are [\"people\"]"),
-        ("can pump-17 publish desk/a --source people", false, "the broker's own users"),
+        ("can eve publish desk/eve --source staff", false, "the providers are [\"people\"]"),
+        ("can pump-17 publish desk/a --source people", false, "belongs to a built-in user"),
         ("why user/ann", true, "Source:        people"),
-        ("why bob", false, "disabled at its source"),
+        ("why bob", false, "disabled in the identity provider"),
         ("why user/eve", false, "has no \"user/eve\""),
     ] {
         let output = desk.ctl(line).output().unwrap();

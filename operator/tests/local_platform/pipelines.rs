@@ -1,4 +1,4 @@
-//! A rule, a sink and a bridge in laptop mode, with a real broker and a real database.
+//! Tests a rule, a sink and a bridge in local mode, with a real broker and database.
 
 use test_servers::{DATABASE, PASSWORD, Postgres, USER};
 

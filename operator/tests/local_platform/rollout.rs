@@ -1,4 +1,4 @@
-//! Windows and reverts with real brokers.
+//! Tests maintenance windows and rollbacks with real brokers.
 
 use super::support::Desk;
 
@@ -23,7 +23,7 @@ fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them()
     says("Upgrading", "1 broker to replace; the next maintenance window opens at");
     desk.edit("cluster.yaml", window, "progressDeadline: 2s");
     says("Reverted", "the new settings failed");
-    says("Available", "take clients");
+    says("Available", "accept clients");
     desk.stop();
     assert!(desk.read("clusters/fleet/cluster.json").contains("BrokerNotReady"), "it is kept");
 }
@@ -40,7 +40,7 @@ fn a_held_feature_level_stays_until_the_hold_is_taken_away() {
     desk.until("the first level", || status("featureLevel") == 2);
     desk.is_ready_within("60s");
     desk.edit("cluster.yaml", capped, "0s, holdFeatureLevel: true}");
-    desk.until_printed("MqttCluster fleet changed (cluster.yaml): in force after ");
+    desk.until_printed("MqttCluster fleet changed (cluster.yaml): applied after ");
     let highest = desk.ready_cluster()["status"]["supportedFeatureLevel"].take();
     let text = String::from_utf8(desk.ctl("status").output().unwrap().stdout).unwrap();
     let line = format!("Feature level: 2, held (the brokers support {highest})");

@@ -76,7 +76,7 @@ fn a_device_with_the_old_root_and_certificate_connects_until_the_user_retires_th
     set_authority(&desk, &json!({"rotation": {"root": 1}}));
     desk.until("every broker serves new certificates", || {
         assert_eq!(old.admitted(), 3, "{}", desk.printed());
-        desk.printed().contains("every broker serves certificates of the new CAs")
+        desk.printed().contains("every broker serves certificates from the new CAs")
     });
     let status = until_phase(&desk, "Retiring");
     let new = Device::new(&desk);
@@ -129,7 +129,7 @@ fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing(
     assert_eq!(old.admitted(), 3);
 
     give(&desk, company.path(), "ec.crt", "rsa.key");
-    desk.until_printed("Secret plant: tls.key of the given certificate authority can't be used");
+    desk.until_printed("Secret plant: tls.key of the external CA can't be used");
     assert_eq!(old.admitted(), 3);
 
     give(&desk, company.path(), "ec.crt", "ec.key");

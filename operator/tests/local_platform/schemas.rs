@@ -1,4 +1,4 @@
-//! A schema from a ConfigMap in laptop mode, with a real broker.
+//! Tests a schema from a ConfigMap in local mode, with a real broker.
 
 use super::pipelines::apply;
 use super::support::Desk;

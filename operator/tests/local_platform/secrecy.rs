@@ -1,4 +1,4 @@
-//! Passwords are in Secrets: nowhere else in the state folder, in no status, and not in what is printed.
+//! Tests that passwords appear only in Secrets, not in other state files, statuses or output.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use super::support::Desk;
 
 const CHOSEN: &str = "tea-at-five-with-lemon";
 
-/// Every file below a folder.
+/// Collects all files under a directory.
 fn files(folder: &Path, into: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -74,7 +74,7 @@ fn a_password_is_in_its_secret_and_nowhere_else() {
     desk.edit("acl.yaml", "telemetry", "measurements");
     desk.until_printed("MqttAcl pumps changed (acl.yaml): enforced");
     desk.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");
-    desk.until_printed("authentication takes exactly one of password and x509");
+    desk.until_printed("authentication requires exactly one of password and x509");
     for password in [generated.as_str(), CHOSEN] {
         assert_eq!(places(&desk, password), Vec::<String>::new());
     }

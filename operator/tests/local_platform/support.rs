@@ -1,4 +1,4 @@
-//! A folder of manifests, a state folder, and the program on them.
+//! Test fixture: runs the operator on a manifest directory and a state directory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -119,7 +119,7 @@ impl Desk {
         self.start(command, &manifests);
     }
 
-    /// The same, as somebody in the folder above would type it.
+    /// Starts the operator from the parent directory, with relative paths.
     pub(crate) fn up_with_relative_paths(&mut self) {
         let mut command = Command::new(OPERATOR);
         command.args(["local", "up", "--state", "state"]).current_dir(self.dir.path());
@@ -153,7 +153,7 @@ impl Desk {
         command
     }
 
-    /// A command in another folder, which says nothing of the state folder.
+    /// Runs a command in another directory, without specifying the state directory.
     pub(crate) fn run_in(&self, folder: &Path, what: &str) -> Output {
         let mut command = Command::new(OPERATOR);
         command.args(["local", what]).current_dir(folder).env_remove("DUNLIN_STATE");

@@ -1,4 +1,4 @@
-//! `mqtt-operator ctl` and backups, while brokers hang and people make mistakes.
+//! Tests `mqtt-operator ctl` and backups with hung brokers and user errors.
 
 use super::support::Desk;
 
@@ -66,8 +66,8 @@ fn a_backup_with_a_mistake_is_not_waited_for() {
     let Some(desk) = running(1) else { return };
     apply_backup(&desk, "never", "fleet", "0 3 30 2 *");
     apply_backup(&desk, "stray", "flet", "@yearly");
-    assert_says(&desk, "backup --run never", "can't start: the schedule");
-    assert_says(&desk, "backup --run stray", "can't start");
+    assert_says(&desk, "backup --run never", "cannot start the backup: the schedule");
+    assert_says(&desk, "backup --run stray", "cannot start");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_restore_waits_until_the_enrolment_ca_of_its_archive_is_stored() {
     std::fs::copy(first.manifest("kept.yaml"), second.manifest("kept.yaml")).unwrap();
     std::fs::create_dir_all(second.state("secrets")).unwrap();
     std::fs::rename(first.state("volumes"), second.state("volumes")).unwrap();
-    // A file takes the place of the Secret's folder.
+    // Replace the Secret's directory with a file.
     let secret = "secrets/fleet-enrolment-ca";
     std::fs::write(second.state(secret), "").unwrap();
     second.up();
@@ -134,10 +134,10 @@ fn the_last_broker_answers_for_a_cluster_without_quorum_and_operator() {
     let Some(desk) = running(3) else { return };
     let (_operator, brokers) = (Hung::new(desk.operator_pid()), desk.broker_pids());
     test_kit::signal("KILL", brokers[0]);
-    desk.until("one loss", || said(&desk, "status").contains("  2 of 3 voters answer"));
+    desk.until("one loss", || said(&desk, "status").contains("  2 of 3 voters are reachable"));
     test_kit::signal("KILL", brokers[1]);
     desk.until("no leader", || said(&desk, "status -o json").contains("\"caught_up\": false"));
-    assert_says(&desk, "status", "it has no quorum: 1 of 3 voters answer");
+    assert_says(&desk, "status", "it has no quorum: 1 of 3 voters are reachable");
     assert_says(&desk, "can pump-17 publish fleet/pump-17/telemetry/a", "yes\n");
     desk.until("a refusal", || said(&desk, "backup -f m").contains("a backup needs a quorum"));
 }
@@ -159,7 +159,7 @@ fn names_are_taken_as_the_commands_print_them() {
     desk.edit("users.yaml", "password: {}", "password: {}\n  username: Pump_17");
     desk.until("the username", || said(&desk, "why Pump_17").contains("mqttuser/pump-17"));
     assert_says(&desk, "why user Pump_17", "mqttuser/pump-17");
-    assert_says(&desk, "drain broker/fleet-0 --undo", "fleet-0 takes clients");
+    assert_says(&desk, "drain broker/fleet-0 --undo", "fleet-0 accepts clients");
     assert_says(&desk, "logs pod/fleet-0", "listening");
 }
 
@@ -167,7 +167,7 @@ fn names_are_taken_as_the_commands_print_them() {
 fn a_pipe_gets_no_archive_and_a_closed_one_changes_no_exit_status() {
     let desk = Desk::with_script("");
     for command in ["backup", "restore", "report"] {
-        assert_says(&desk, &format!("{command} -f -"), "name a file");
+        assert_says(&desk, &format!("{command} -f -"), "specify a file");
     }
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);

@@ -1,4 +1,4 @@
-//! What each hook is told, and what it may change. A field costs nothing until it is read.
+//! The event types passed to hooks, with their getters and setters. Fields are read lazily.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use crate::Result;
 use crate::host::{Fields, serve};
 use crate::services::{Call, seconds};
 
-/// The fields of the ABI, in its order.
+/// The ABI's byte fields, in ABI order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field {
     Topic,
@@ -30,7 +30,7 @@ pub enum Field {
     Broker,
 }
 
-/// The numbers of the ABI, in its order.
+/// The ABI's numeric fields, in ABI order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Number {
     Qos,
@@ -82,7 +82,7 @@ impl Fields {
     }
 }
 
-/// The texts of a list, where each has its length before it.
+/// Iterates over a list of length-prefixed strings.
 pub(crate) fn items(mut list: &[u8]) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let (length, rest) = list.split_first_chunk()?;
@@ -138,33 +138,33 @@ macro_rules! events {
 }
 
 events! {
-    /// The client of an event. A message of a rule, a bridge or a will has no connection.
+    /// The client of an event. Rule, bridge and will messages have no connection.
     Client(Fields);
-    /// A new instance begins. A failure here keeps a new version from taking over.
+    /// A new instance is starting. A failure here prevents a new version from becoming active.
     Start(Fields);
-    /// A client has proved itself, and has no CONNACK yet.
+    /// A client has authenticated, and CONNACK has not been sent yet.
     Connect(Client): Deref;
-    /// A client wants in whom no record and no source of identity knows. It needs `allow.logins`.
+    /// A login matches no built-in user and no identity provider. Requires `allow.logins`.
     Authenticate(Client): Deref;
-    /// A user whom this extension has let in uses a topic that no rule decides.
+    /// A user authenticated by this extension accesses a topic that no ACL rule covers.
     Authorise(Client): Deref;
-    /// A client asks for one topic filter. Its rights are checked afterwards.
+    /// A client subscribes to one topic filter. ACLs are checked afterwards.
     Subscribe(Client): Deref;
-    /// A client gives one topic filter up.
+    /// A client unsubscribes from one topic filter.
     Unsubscribe(Client): Deref;
-    /// A message enters, and has passed rights and schemas.
+    /// An incoming message has passed ACL checks and schema validation.
     Publish(Client): Deref;
-    /// A message leaves for one client. The client's fields are the receiver's.
+    /// A message is about to be delivered. The client fields describe the receiver.
     Deliver(Client): Deref;
-    /// A connection has ended.
+    /// A connection has closed.
     Disconnect(Client): Deref;
-    /// The interval has passed. Every broker calls this.
+    /// The timer interval has elapsed. Every broker calls this hook.
     Timer(Fields);
-    /// One of the `events` has happened. One broker calls this, at least once.
+    /// One of the configured `events` has occurred. One broker calls this hook, at least once.
     Event(Fields);
 }
 
-/// Methods that read a field. `or` gives the value of an absent one.
+/// Defines field getters. `or` specifies the default for an absent field.
 macro_rules! getters {
     ($($(#[$doc:meta])* $name:ident -> $type:ty = $how:ident($what:expr) $(or $absent:expr)?;)*) => {$(
         $(#[$doc])*
@@ -175,7 +175,7 @@ macro_rules! getters {
     )*};
 }
 
-/// Methods that replace a field.
+/// Defines field setters.
 macro_rules! setters {
     ($($(#[$doc:meta])* $name:ident($type:ty) = $field:ident;)*) => {$(
         $(#[$doc])*
@@ -192,7 +192,7 @@ impl Client {
     getters! {
         /// The Client Identifier.
         client_id -> &str = string(Field::ClientId) or "";
-        /// The user's name; `None` for an anonymous client.
+        /// The username; `None` for an anonymous client.
         username -> Option<&str> = string(Field::Username);
         /// The client's address and port.
         address -> Option<&str> = string(Field::Address);
@@ -209,7 +209,7 @@ impl Client {
         serve(Call::Attribute(name))
     }
 
-    /// Keeps a value until the connection ends. An empty one removes it. All have 4 KiB together.
+    /// Stores a value until the connection closes, up to 4 KiB in total. An empty value removes it.
     pub fn set_attribute(&self, name: &str, value: impl AsRef<[u8]>) -> Result {
         serve(Call::SetAttribute(name, value.as_ref())).map(drop)
     }
@@ -224,7 +224,7 @@ impl Start {
 
 impl Connect {
     getters! {
-        /// The flag Clean Start.
+        /// The Clean Start flag.
         clean_start -> bool = is(Number::CleanStart);
         /// The Keep Alive in seconds; 0 if there is none.
         keep_alive -> u32 = number(Number::KeepAlive) or 0;
@@ -235,40 +235,40 @@ impl Authenticate {
     getters! {
         /// The password. With a [`Self::method`], the Authentication Data.
         password -> Option<&[u8]> = get(Field::Password);
-        /// The Authentication Method of an exchange of AUTH packets.
+        /// The Authentication Method for enhanced authentication.
         method -> Option<&str> = string(Field::Method);
-        /// What the exchange's last step has given to [`Self::set_state`].
+        /// The value that the previous step of the exchange passed to [`Self::set_state`].
         state -> Option<&[u8]> = get(Field::State);
     }
 
     setters! {
-        /// Lets the client in under this name, and not under the one that it gave.
+        /// Overrides the username that the client supplied.
         set_username(str) = Username;
-        /// The Authentication Data for the client.
+        /// Sets the Authentication Data to send to the client.
         set_reply([u8]) = Reply;
-        /// Keeps a value for the exchange's next step. The client does not see it.
+        /// Stores a value for the next step of the exchange. It is not sent to the client.
         set_state([u8]) = State;
     }
 
-    /// Puts the user into a group, which an MqttAcl can name.
+    /// Adds the user to a group, which an MqttAcl can reference.
     pub fn add_group(&mut self, group: &str) {
         self.fields().append(Field::Groups, group);
     }
 
-    /// The login holds for so long.
+    /// Sets how long the login remains valid.
     pub fn set_lifetime(&mut self, lifetime: Duration) {
         self.fields().set_number(Number::Lifetime, Some(seconds(lifetime)));
     }
 }
 
-/// What a user wants to do with a topic.
+/// The topic operation to authorise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// It publishes to the topic.
+    /// Publishing to the topic.
     Publish,
-    /// It receives a message of the topic.
+    /// Receiving a message on the topic.
     Receive,
-    /// It subscribes to the topic filter.
+    /// Subscribing to the topic filter.
     Subscribe,
 }
 
@@ -278,7 +278,7 @@ impl Authorise {
         topic -> &str = string(Field::Topic) or "";
     }
 
-    /// What the user wants to do.
+    /// The requested operation.
     pub fn action(&self) -> Action {
         match self.view().number(Number::Action) {
             Some(0) => Action::Publish,
@@ -287,12 +287,12 @@ impl Authorise {
         }
     }
 
-    /// The groups that the user's login gave it.
+    /// The groups assigned to the user at login.
     pub fn groups(&self) -> impl Iterator<Item = &str> {
         items(self.view().get(Field::Groups).unwrap_or_default())
     }
 
-    /// The broker keeps the answer for so long, and not for 60 seconds.
+    /// Sets how long the broker caches the decision. The default is 60 seconds.
     pub fn set_lifetime(&mut self, lifetime: Duration) {
         self.fields().set_number(Number::Lifetime, Some(seconds(lifetime)));
     }
@@ -300,10 +300,10 @@ impl Authorise {
 
 impl Subscribe {
     getters! {
-        /// The topic filter as the client wrote it, also with `$share/GROUP/`. For a shared
+        /// The topic filter as the client sent it, including any `$share/GROUP/`. For a shared
         /// subscription, the hook is then called again without that prefix.
         filter -> &str = string(Field::Topic) or "";
-        /// The highest QoS that the client wants.
+        /// The maximum QoS that the client requested.
         qos -> u32 = number(Number::Qos) or 0;
     }
 
@@ -321,19 +321,19 @@ impl Subscribe {
 
 impl Unsubscribe {
     getters! {
-        /// The topic filter as the client wrote it.
+        /// The topic filter as the client sent it.
         filter -> &str = string(Field::Topic) or "";
     }
 
     setters! {
-        /// Gives this filter up instead.
+        /// Unsubscribes from this filter instead.
         set_filter(str) = Topic;
     }
 }
 
 impl Disconnect {
     getters! {
-        /// Why it has ended, in the words of `$events/client_disconnected`.
+        /// The disconnect reason, as reported in `$events/client_disconnected`.
         reason -> &str = string(Field::Reason) or "";
     }
 }
@@ -342,16 +342,16 @@ impl Timer {
     getters! {
         /// The broker's name.
         broker -> &str = string(Field::Broker) or "";
-        /// Whether this broker leads its cluster. Ask it for work that one broker should do.
+        /// Whether this broker is the Raft leader. Use it for work that only one broker should do.
         is_leader -> bool = is(Number::Leader);
     }
 }
 
 impl Event {
     getters! {
-        /// Which event it is, such as `$events/client_connected`.
+        /// The event's topic, such as `$events/client_connected`.
         topic -> &str = string(Field::Topic) or "";
-        /// Its fields, as an object of JSON.
+        /// The event's fields, as a JSON object.
         json -> &str = string(Field::Payload) or "";
     }
 }

@@ -1,7 +1,7 @@
-//! Extensions for the MQTT broker Dunlin, for version 1 of its ABI.
+//! The Rust SDK for Dunlin MQTT broker extensions, for ABI version 1.
 //!
-//! An extension is a `cdylib` for `wasm32-unknown-unknown`. It has a function for each hook that it
-//! wants, and names them in [`export!`].
+//! An extension is a `cdylib` for `wasm32-unknown-unknown`. It defines a function for each hook
+//! that it implements, and lists them in [`export!`].
 //!
 //! ```
 //! use dunlin_extension::{Publish, Result, Verdict, export};
@@ -20,25 +20,26 @@
 //! # assert_eq!(message.payload(), b"68.0");
 //! ```
 //!
-//! | function | gets | returns a [`Result`] of |
+//! | function | argument | returns a [`Result`] of |
 //! |---|---|---|
 //! | `start` | [`Start`] | `()` |
 //! | `connect` | [`Connect`] | [`Verdict`] |
 //! | `authenticate` | [`Authenticate`] | [`Login`] |
-//! | `authorise` | [`Authorise`] | `bool`: whether the right is granted |
+//! | `authorise` | [`Authorise`] | `bool`: whether access is granted |
 //! | `subscribe`, `unsubscribe` | [`Subscribe`], [`Unsubscribe`] | [`Verdict`] |
 //! | `publish`, `deliver` | [`Publish`], [`Deliver`] | [`Verdict`] |
 //! | `disconnect` | [`Disconnect`] | `()` |
 //! | `timer` | [`Timer`] | `()` |
 //! | `event` | [`Event`] | `()` |
 //!
-//! An `Err` or a panic is a failure of the extension: the broker follows `onFailure`, shows the message
-//! in the status, and pauses an extension that keeps failing. So answer bad input with a refusal.
+//! An `Err` or a panic is a failure of the extension: the broker follows `onFailure`, shows the
+//! message in the status, and pauses an extension that keeps failing. Reject invalid input instead
+//! of returning an error.
 //!
-//! The services are in [`broker`], [`log`], [`metrics`], [`store`] and [`http`]. A module has no files,
-//! sockets or threads, and `SystemTime::now` panics: use [`broker::now_ms`]. A `static` belongs to one of
-//! several instances, so keep what they share in the [`store`]. The module `testing` has a broker in
-//! memory for `cargo test`.
+//! The services are in [`broker`], [`log`], [`metrics`], [`store`] and [`http`]. A module has no
+//! files, sockets or threads, and `SystemTime::now` panics: use [`broker::now_ms`]. A `static`
+//! belongs to one of several instances, so keep shared state in the [`store`]. The `testing` module
+//! has a mock broker for `cargo test`.
 #![warn(missing_docs)]
 
 mod events;
@@ -60,70 +61,71 @@ pub use events::{
 };
 pub use services::{Publication, broker, http, log, metrics, store};
 
-/// Any error. `?` makes one from every error type, and from a text.
+/// Any error. `?` converts every error type, and strings, into it.
 pub type Error = Box<dyn std::error::Error>;
 
 /// The result of a hook or of a service.
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
 
-/// What becomes of a connection, a subscription or a message.
+/// A hook's decision on a connection, a subscription or a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// It goes on, with your changes.
+    /// Continue processing, with the hook's changes.
     Pass,
-    /// It is refused.
+    /// Reject the operation.
     Refuse(Refusal),
-    /// The message ends here, and its publisher hears of no error. Only for `publish` and `deliver`.
+    /// Drop the message without reporting an error to its publisher. Only for `publish` and
+    /// `deliver`.
     Discard,
 }
 
 impl Verdict {
-    /// Refuses with the code "Not authorized".
+    /// Rejects with the reason code "Not authorized".
     pub fn refuse(reason: impl Into<String>) -> Self {
         Self::Refuse(Refusal { code: None, reason: reason.into() })
     }
 
-    /// Refuses with a [`code`] that MQTT allows in the answer's packet.
+    /// Rejects with a [`code`] that MQTT allows in the response packet.
     pub fn refuse_with(code: u8, reason: impl Into<String>) -> Self {
         Self::Refuse(Refusal { code: Some(code), reason: reason.into() })
     }
 }
 
-/// What becomes of a login.
+/// The result of the `authenticate` hook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Login {
-    /// You have no opinion, and the next extension is asked.
+    /// Defer to the next extension.
     Pass,
-    /// The client comes in.
+    /// Accept the client.
     Allow,
-    /// The client stays out.
+    /// Reject the client.
     Refuse(Refusal),
-    /// The client gets [`Authenticate::set_reply`] in an AUTH packet, and must answer.
+    /// Send [`Authenticate::set_reply`]'s data in an AUTH packet, and await the client's response.
     Challenge,
 }
 
 impl Login {
-    /// Refuses with the code "Bad User Name or Password".
+    /// Rejects with the reason code "Bad User Name or Password".
     pub fn refuse(reason: impl Into<String>) -> Self {
         Self::Refuse(Refusal { code: None, reason: reason.into() })
     }
 
-    /// Refuses with a [`code`] that MQTT allows in a CONNACK.
+    /// Rejects with a [`code`] that MQTT allows in a CONNACK.
     pub fn refuse_with(code: u8, reason: impl Into<String>) -> Self {
         Self::Refuse(Refusal { code: Some(code), reason: reason.into() })
     }
 }
 
-/// What a client of MQTT 5.0 is told.
+/// The rejection details sent to an MQTT 5.0 client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// The reason code; `None` for the hook's usual one.
+    /// The reason code; `None` for the hook's default.
     pub code: Option<u8>,
-    /// The Reason String. The broker keeps its first 256 bytes.
+    /// The Reason String. The broker truncates it to 256 bytes.
     pub reason: String,
 }
 
-/// Reason codes of MQTT 5.0.
+/// MQTT 5.0 reason codes.
 pub mod code {
     /// For any refusal.
     pub const NOT_AUTHORIZED: u8 = 0x87;
@@ -143,23 +145,23 @@ pub mod code {
     pub const WILDCARD_SUBSCRIPTIONS_NOT_SUPPORTED: u8 = 0xa2;
 }
 
-/// Makes these functions the extension's hooks: `export!(publish, timer);`. Each has its hook's name.
+/// Exports functions as hooks: `export!(publish, timer);`. Each must be named after its hook.
 #[macro_export]
 macro_rules! export {
     ($($hook:ident),+ $(,)?) => {$(
         const _: () = {
             #[cfg_attr(target_family = "wasm", unsafe(export_name = concat!("dunlin_", stringify!($hook))))]
             extern "C" fn exported() -> i32 {
-                // SAFETY: the broker makes one call of an instance at a time.
+                // SAFETY: the broker never calls an instance concurrently.
                 unsafe { $crate::hooks::$hook(|given| $hook(given)) }
             }
-            // Nothing exports it in a unit test, and the hook must not count as unused there.
+            // Unit tests export nothing, so this avoids an unused-function warning.
             let _ = exported;
         };
     )+};
 }
 
-/// What [`export!`] calls.
+/// The entry points that [`export!`] calls.
 #[doc(hidden)]
 pub mod hooks {
     use crate::events::{Field, Number, Wraps};
@@ -240,7 +242,7 @@ pub mod hooks {
         free(reason.into_boxed_str());
     }
 
-    /// A hook pays fuel for all its code when it is entered, so the allocator's stays out of it.
+    /// Fuel is charged for a hook's whole body on entry, so allocator code is kept out of line.
     #[inline(never)]
     fn free(_: Box<str>) {}
 

@@ -1,4 +1,4 @@
-//! The message of the hooks `publish` and `deliver`.
+//! Message accessors for the `publish` and `deliver` hooks.
 
 use std::time::Duration;
 
@@ -25,12 +25,12 @@ macro_rules! message {
                 qos -> u32 = number(Number::Qos) or 0;
                 /// The RETAIN flag.
                 retain -> bool = is(Number::Retain);
-                /// Whether the Payload Format Indicator says UTF-8.
+                /// Whether the Payload Format Indicator specifies UTF-8.
                 is_utf8 -> bool = is(Number::PayloadFormat);
             }
 
             setters! {
-                /// Moves the message. The topic must be within `topics` or `allow.publish`.
+                /// Changes the topic, which must be within `topics` or `allow.publish`.
                 set_topic(str) = Topic;
                 /// Replaces the payload.
                 set_payload([u8]) = Payload;
@@ -62,7 +62,7 @@ macro_rules! message {
                 self.properties().find(|(other, _)| *other == name).map(|(_, value)| value)
             }
 
-            /// Adds a User Property behind the others. A client may have sent one of that name too.
+            /// Appends a User Property. The client may have sent one with the same name.
             pub fn add_property(&mut self, name: &str, value: impl AsRef<str>) {
                 self.fields().append(Field::Properties, name);
                 self.fields().append(Field::Properties, value.as_ref());

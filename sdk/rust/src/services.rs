@@ -1,11 +1,11 @@
-//! The services. One that lacks its grant gives an error, which the broker also writes to the log.
+//! Host services. Calling one without its grant returns an error, which the broker also logs.
 
 use std::time::Duration;
 
 use crate::Result;
 use crate::host::serve;
 
-/// A call of a service. A lifetime of 0 seconds has no end.
+/// A service call. A lifetime of 0 seconds means no expiry.
 pub(crate) enum Call<'a> {
     Log(i32, &'a str),
     Count(&'a str, i64),
@@ -24,16 +24,16 @@ pub(crate) enum Call<'a> {
     Random(&'a mut [u8]),
 }
 
-/// Rounded up, so that a short time does not become none.
+/// Rounds up, so that a short duration does not become 0.
 pub(crate) fn seconds(time: Duration) -> u32 {
     let seconds = time.as_secs().saturating_add((time.subsec_nanos() > 0).into());
     seconds.try_into().unwrap_or(u32::MAX)
 }
 
-/// A message of the extension's own.
+/// A message published by the extension.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Publication {
-    /// It must be within `allow.publish`.
+    /// The topic, which must be within `allow.publish`.
     pub topic: String,
     /// The payload.
     pub payload: Vec<u8>,
@@ -55,7 +55,7 @@ impl Publication {
         Self { topic: topic.into(), payload: payload.into(), qos: 1, ..Self::default() }
     }
 
-    /// Publishes it when the hook has ended without a failure. `start` and `deliver` can't publish.
+    /// Publishes the message if the hook succeeds. `start` and `deliver` can't publish.
     pub fn send(&self) -> Result {
         serve(Call::Publish(self)).map(drop)
     }
@@ -75,27 +75,27 @@ pub mod broker {
         serve(Call::Secret(name)).ok()?
     }
 
-    /// Sends a plain [`Publication`] with QoS 1. It needs `allow.publish`.
+    /// Sends a plain [`Publication`] with QoS 1. Requires `allow.publish`.
     pub fn publish(topic: impl Into<String>, payload: impl Into<Vec<u8>>) -> Result {
         Publication::new(topic, payload).send()
     }
 
-    /// The payload of a topic's retained message. It needs `allow.retained`.
+    /// The payload of a topic's retained message. Requires `allow.retained`.
     pub fn retained(topic: &str) -> Result<Option<Vec<u8>>> {
         serve(Call::Retained(topic))
     }
 
-    /// Ends a client's connection when the hook has ended without a failure. It needs `allow.disconnect`.
+    /// Disconnects a client after the hook succeeds. Requires `allow.disconnect`.
     pub fn disconnect(client_id: &str) -> Result {
         serve(Call::Disconnect(client_id)).map(drop)
     }
 
-    /// The present time in Unix milliseconds.
+    /// The current time in Unix milliseconds.
     pub fn now_ms() -> u64 {
         crate::host::now_ms()
     }
 
-    /// Random bytes, which are good for keys.
+    /// Cryptographically secure random bytes.
     pub fn random<const N: usize>() -> Result<[u8; N]> {
         let mut bytes = [0; N];
         serve(Call::Random(&mut bytes))?;
@@ -103,49 +103,49 @@ pub mod broker {
     }
 }
 
-/// The extension's log. It needs `allow.log`, and takes 100 lines of 1 KiB in 10 seconds.
+/// The extension's log. Requires `allow.log`. Limited to 100 lines of 1 KiB per 10 seconds.
 pub mod log {
     use super::{Call, serve};
 
-    /// A line for the extension's author.
+    /// Logs at debug level.
     pub fn debug(text: impl AsRef<str>) {
         let _ = serve(Call::Log(0, text.as_ref()));
     }
 
-    /// An ordinary line.
+    /// Logs at info level.
     pub fn info(text: impl AsRef<str>) {
         let _ = serve(Call::Log(1, text.as_ref()));
     }
 
-    /// Something is odd.
+    /// Logs at warning level.
     pub fn warning(text: impl AsRef<str>) {
         let _ = serve(Call::Log(2, text.as_ref()));
     }
 
-    /// Something has failed.
+    /// Logs at error level.
     pub fn error(text: impl AsRef<str>) {
         let _ = serve(Call::Log(3, text.as_ref()));
     }
 }
 
-/// Up to 32 numbers, whose names have letters, digits, `_`, `.` and `-`. They need `allow.metrics`.
+/// Up to 32 metrics, named with letters, digits, `_`, `.` and `-`. Requires `allow.metrics`.
 pub mod metrics {
     use super::{Call, serve};
 
-    /// Adds to a number.
+    /// Adds to a counter.
     pub fn count(name: &str, amount: i64) {
         let _ = serve(Call::Count(name, amount));
     }
 
-    /// Sets a number.
+    /// Sets a gauge.
     pub fn gauge(name: &str, value: i64) {
         let _ = serve(Call::Gauge(name, value));
     }
 }
 
-/// Keys and values in one broker's memory. They outlive a version, but not the broker's process.
+/// A per-broker, in-memory key-value store. It survives extension updates, but not restarts.
 ///
-/// The store needs a size in `allow`. A value with the lifetime `None` stays until it is deleted.
+/// Requires a store size in `allow`. A value with the lifetime `None` never expires.
 pub mod store {
     use super::{Call, Duration, Result, seconds, serve};
 
@@ -167,34 +167,35 @@ pub mod store {
         serve(Call::StoreSet(key.as_ref(), value.as_ref(), ending(lifetime))).map(drop)
     }
 
-    /// Adds to a counter in one step, and gives the sum. Only a new counter gets the lifetime, so it
-    /// counts in windows of time.
+    /// Atomically adds to a counter and returns the sum. The lifetime applies only to a new
+    /// counter, so it counts in fixed time windows.
     pub fn add(key: impl AsRef<[u8]>, amount: i64, lifetime: Option<Duration>) -> Result<i64> {
         let sum = serve(Call::StoreAdd(key.as_ref(), amount, ending(lifetime)))?;
         Ok(i64::from_le_bytes(sum.unwrap_or_default()[..].try_into()?))
     }
 
-    /// Removes a key, if it is there.
+    /// Removes a key, if it exists.
     pub fn delete(key: impl AsRef<[u8]>) -> Result {
         serve(Call::StoreDelete(key.as_ref())).map(drop)
     }
 }
 
-/// Requests to the servers of `allow.http`. Only the hook's own connection waits for the answer.
+/// HTTP requests to the servers in `allow.http`. A request pauses only the hook's own connection.
 pub mod http {
     use super::Result;
 
-    /// Begins a GET.
+    /// Creates a GET request.
     pub fn get(url: impl Into<String>) -> Request {
         Request::new("GET", url)
     }
 
-    /// Begins a POST.
+    /// Creates a POST request.
     pub fn post(url: impl Into<String>, body: impl Into<Vec<u8>>) -> Request {
         Request { body: body.into(), ..Request::new("POST", url) }
     }
 
-    /// Makes a client's text harmless as one part of a URL's path or query. Refuse `.` and `..` yourself.
+    /// Percent-encodes untrusted text as a URL path segment or query value. The caller must reject
+    /// `.` and `..`.
     pub fn encode(text: &str) -> String {
         let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             true => char::from(byte).to_string(),
@@ -207,9 +208,9 @@ pub mod http {
     #[derive(Debug, Clone, PartialEq, Eq)]
     #[must_use = "a request does nothing until it is sent"]
     pub struct Request {
-        /// Such as `GET`.
+        /// The method, such as `GET`.
         pub method: String,
-        /// It begins with `https://` or `http://`.
+        /// The URL, starting with `https://` or `http://`.
         pub url: String,
         /// Names and values. The broker sets `Host` and `Content-Length`.
         pub headers: Vec<(String, String)>,
@@ -229,16 +230,16 @@ pub mod http {
             self
         }
 
-        /// Waits for the response. A status such as 404 or 500 is no error.
+        /// Sends the request and waits for the response. A 404 or 500 status is not an `Err`.
         pub fn send(&self) -> Result<Response> {
             crate::host::fetch(self)
         }
     }
 
-    /// A server's answer.
+    /// An HTTP response.
     #[derive(Debug, Clone, PartialEq, Eq)]
     pub struct Response {
-        /// Such as 200.
+        /// The status code, such as 200.
         pub status: u16,
         /// Names and values.
         pub headers: Vec<(String, String)>,

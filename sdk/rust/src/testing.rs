@@ -1,4 +1,4 @@
-//! Unit tests without a broker: make an event, call your hook, and look at both.
+//! A mock broker for unit tests: create an event, call your hook, and inspect the results.
 //!
 //! ```
 //! use dunlin_extension::testing::{Broker, Sample};
@@ -16,7 +16,7 @@
 //! assert_eq!(broker.published()[0].payload, b"pump-7");
 //! ```
 //!
-//! This broker grants every service, and has no limits. `kubectl mqtt extension test` has the real ones.
+//! The mock grants every service, and has no limits. `kubectl mqtt extension test` enforces both.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use crate::http::{Request, Response};
 use crate::services::Call;
 use crate::*;
 
-/// The fields of an event of a test.
+/// The fields of a test event.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Fields {
@@ -113,17 +113,17 @@ pub trait Sample: Wraps + Sized {
         self
     }
 
-    /// The groups that `authenticate` has given.
+    /// The groups that `authenticate` has set.
     fn given_groups(&self) -> Vec<&str> {
         items(self.view().get(Field::Groups).unwrap_or_default()).collect()
     }
 
-    /// The Authentication Data that `authenticate` has given.
+    /// The Authentication Data that `authenticate` has set.
     fn given_reply(&self) -> Option<&[u8]> {
         self.view().get(Field::Reply)
     }
 
-    /// The lifetime that `authenticate` or `authorise` has given.
+    /// The lifetime that `authenticate` or `authorise` has set.
     fn given_lifetime(&self) -> Option<Duration> {
         self.view().number(Number::Lifetime).map(|seconds| Duration::from_secs(seconds.into()))
     }
@@ -180,7 +180,7 @@ struct State {
     secrets: BTreeMap<String, Vec<u8>>,
     retained: BTreeMap<String, Vec<u8>>,
     attributes: BTreeMap<String, Vec<u8>>,
-    /// Each value with its end.
+    /// Each value with its expiry time.
     store: BTreeMap<Vec<u8>, (Vec<u8>, u64)>,
     answers: Vec<(String, Response)>,
     requests: Vec<Request>,
@@ -193,12 +193,12 @@ struct State {
 
 thread_local!(static STATE: RefCell<State> = RefCell::default());
 
-/// The broker in memory that serves this thread. All its events share one connection's attributes.
+/// This thread's mock broker. All its events share one connection's attributes.
 #[derive(Debug)]
 pub struct Broker(());
 
 impl Broker {
-    /// Forgets everything. The clock stands at 0.
+    /// Resets all state, and sets the clock to 0.
     #[allow(clippy::new_without_default)]
     pub fn new() -> Self {
         STATE.take();
@@ -223,13 +223,13 @@ impl Broker {
         self
     }
 
-    /// Answers the URLs that begin so. The last one that fits counts, and other requests fail.
+    /// Sets the response for a URL prefix. The last match wins, and unmatched requests fail.
     pub fn http(self, url: &str, response: Response) -> Self {
         STATE.with_borrow_mut(|state| state.answers.push((url.into(), response)));
         self
     }
 
-    /// Moves the clock on.
+    /// Advances the clock.
     pub fn advance(&self, time: Duration) {
         STATE.with_borrow_mut(|state| state.now_ms += time.as_millis() as u64);
     }
@@ -244,17 +244,17 @@ impl Broker {
         STATE.with_borrow(|state| state.disconnected.clone())
     }
 
-    /// Its HTTP requests.
+    /// The extension's HTTP requests.
     pub fn requests(&self) -> Vec<Request> {
         STATE.with_borrow(|state| state.requests.clone())
     }
 
-    /// Its lines, such as `info: hello`.
+    /// The extension's log lines, such as `info: hello`.
     pub fn log(&self) -> Vec<String> {
         STATE.with_borrow(|state| state.log.clone())
     }
 
-    /// One of its numbers.
+    /// The value of one of the extension's metrics.
     pub fn metric(&self, name: &str) -> Option<i64> {
         STATE.with_borrow(|state| state.metrics.get(name).copied())
     }
@@ -274,7 +274,7 @@ impl State {
             Call::StoreAdd(key, amount, seconds) => {
                 let (value, _) = self.store.entry(key.into()).or_insert((vec![0; 8], end(seconds)));
                 let old = value[..].try_into();
-                let old = old.map_err(|_| "the key's value is no number of eight bytes")?;
+                let old = old.map_err(|_| "the key's value is not an eight-byte integer")?;
                 *value = i64::from_le_bytes(old).saturating_add(amount).to_le_bytes().into();
                 return Ok(Some(value.clone()));
             }

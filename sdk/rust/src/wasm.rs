@@ -1,4 +1,4 @@
-//! The real host: the imports of the ABI. An instance has one thread, and one call at a time.
+//! Bindings to the host's ABI imports. An instance is single-threaded and runs one call at a time.
 
 use std::cell::Cell;
 
@@ -8,7 +8,7 @@ use crate::services::Call;
 use crate::{Publication, Result};
 
 mod abi {
-    /// An address in the module's memory. A length follows each.
+    /// A pointer into the module's memory, always followed by a length.
     type At = *const u8;
 
     #[link(wasm_import_module = "dunlin")]
@@ -50,22 +50,22 @@ macro_rules! call {
     };
 }
 
-/// The fields and the number that belong to no event.
+/// ABI fields that are not specific to an event.
 const RESULT: u32 = 18;
 const HEADERS: u32 = 19;
 const TIME: u32 = 10;
-/// A service has found nothing. Lower numbers are errors.
+/// A service's "not found" result. Lower values are errors.
 const NONE: i32 = -1;
 
 #[unsafe(no_mangle)]
 extern "C" fn dunlin_abi_1() {}
 
-/// With WASI, a panic's message reaches the broker by standard error.
+/// With WASI, the broker reads a panic message from standard error.
 #[cfg(target_os = "unknown")]
 #[unsafe(no_mangle)]
 extern "C" fn _initialize() {
     std::panic::set_hook(Box::new(|panic| {
-        // The message comes first, because the broker cuts a long reason.
+        // The message comes first, because the broker truncates a long reason.
         let (texts, mut reason) = (panic.payload(), String::new());
         let text = texts.downcast_ref::<String>().map(String::as_str);
         reason += text.or(texts.downcast_ref().copied()).unwrap_or("a panic");
@@ -78,10 +78,10 @@ extern "C" fn _initialize() {
 }
 
 const FIELDS: usize = Field::Broker as usize + 1;
-/// A field of up to so many bytes takes one import and no allocation.
+/// A field up to this size is read with one host call and no allocation.
 const ROOM: usize = 1024;
 
-// Each field has its own place, which is written only while no `Fields` lends it out.
+// Each field has its own buffer, which is written only while no `Fields` borrows it.
 static mut SHORT: [[u8; ROOM]; FIELDS] = [[0; ROOM]; FIELDS];
 static mut LONG: [Vec<u8>; FIELDS] = [const { Vec::new() }; FIELDS];
 /// -1 for an absent field.
@@ -96,7 +96,7 @@ pub struct Fields {
 
 impl Fields {
     /// # Safety
-    /// There must be no other.
+    /// No other `Fields` may exist.
     #[inline(always)]
     pub(crate) unsafe fn of_call() -> Self {
         Self { known: Cell::new(0) }
@@ -105,7 +105,7 @@ impl Fields {
     #[inline(always)]
     pub(crate) fn get(&self, field: Field) -> Option<&[u8]> {
         let (index, known) = (field as usize, self.known.get());
-        // SAFETY: a field is lent only while its bit is set, and clearing that takes `&mut self`.
+        // SAFETY: a field is borrowed only while its bit is set; clearing it needs `&mut self`.
         unsafe {
             let short = (&raw mut SHORT[index]).cast::<u8>();
             if known & 1 << index == 0 {
@@ -157,11 +157,11 @@ impl Fields {
 #[inline(never)]
 fn read_into(field: u32, length: usize, bytes: &mut Vec<u8>) {
     if bytes.capacity() < length {
-        // The old bytes go first: memory may not hold both.
+        // Free the old buffer first: both may not fit in memory.
         *bytes = Vec::new();
         bytes.reserve_exact(length);
     }
-    // SAFETY: the broker fills as much of the room as the field's length says.
+    // SAFETY: the broker initialises the buffer up to the field's length.
     unsafe {
         let whole = abi::read(field, bytes.as_mut_ptr(), length);
         bytes.set_len(length.min(whole.max(0) as usize));
@@ -170,7 +170,7 @@ fn read_into(field: u32, length: usize, bytes: &mut Vec<u8>) {
 
 fn read(field: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
-    // SAFETY: without room, the broker writes nothing.
+    // SAFETY: with a capacity of 0, the broker writes nothing.
     let length = unsafe { abi::read(field, bytes.as_mut_ptr(), 0) };
     read_into(field, length.max(0) as usize, &mut bytes);
     bytes

@@ -1,9 +1,9 @@
-//! Stands in for the crate of this name, by which openraft keeps histograms of its own batches and delays.
+//! A no-op replacement for the crate that openraft uses for batch size and latency histograms.
 //!
-//! Nobody reads them here, and they can't be switched off. The original makes tables of 26 MB when the first one is made, nine
-//! tenths of what an idle broker would hold, and each log entry would pay for its records. These have the same interface, as far
-//! as openraft uses it, and keep nothing: whoever wants to read openraft's `runtime_stats` removes the patch from the workspace's
-//! Cargo.toml.
+//! Dunlin does not read them, and they can't be disabled. The original allocates 26 MB of tables on
+//! first use, which would be 90 % of an idle broker's memory, and adds work for each log entry.
+//! This crate implements the API that openraft uses and records nothing. To read openraft's
+//! `runtime_stats`, remove the patch from the workspace's Cargo.toml.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -60,7 +60,7 @@ pub struct PercentileStats {
 
 impl fmt::Display for PercentileStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[not kept]")
+        f.write_str("[not recorded]")
     }
 }
 
@@ -84,6 +84,6 @@ impl AsciiChart {
 
 impl fmt::Display for AsciiChart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[not kept]")
+        f.write_str("[not recorded]")
     }
 }

@@ -1,9 +1,9 @@
-//! Runs the test programs of a cargo build side by side. Most tests wait for processes, so
-//! `cargo test`, which runs one program after another, leaves the cores idle. IO.
+//! Runs the test binaries of a cargo build in parallel. Most tests wait for processes, so `cargo
+//! test`, which runs one binary at a time, leaves the cores idle. IO.
 //!
-//! `run-tests FOLDER [WORD...]` reads cargo's JSON messages from `FOLDER/build.json`, and writes
-//! its logs there. With words, only tests whose names contain one of them run.
-#![allow(clippy::print_stdout, reason = "this program reports to a person")]
+//! `run-tests DIR [WORD...]` reads cargo's JSON messages from `DIR/build.json`, and writes its logs
+//! there. With words, only tests whose names contain one of them run.
+#![allow(clippy::print_stdout, reason = "reports go to standard output")]
 
 mod program;
 mod report;
@@ -25,9 +25,9 @@ const POLL: Duration = Duration::from_millis(20);
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let (folder, words) = arguments.split_first().context("usage: run-tests FOLDER [WORD...]")?;
+    let (folder, words) = arguments.split_first().context("usage: run-tests DIR [WORD...]")?;
     let folder = Path::new(folder);
-    let build = fs::read_to_string(folder.join("build.json")).context("cargo's messages")?;
+    let build = fs::read_to_string(folder.join("build.json")).context("read build.json")?;
     let programs = Program::all_of(&build, words)?;
     ensure!(!programs.is_empty(), "no test has one of {words:?} in its name");
 
@@ -43,7 +43,7 @@ fn main() -> Result<ExitCode> {
 fn run(mut programs: Vec<Program>, folder: &Path) -> Result<Summary> {
     let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
     let total: usize = programs.iter().map(|program| program.tests).sum();
-    println!("== running {total} tests in {} programs", programs.len());
+    println!("== running {total} tests in {} binaries", programs.len());
     let mut running: Vec<Running> = Vec::new();
     let (mut summary, mut ended, mut told) = (Summary::default(), 0, Instant::now());
     loop {

@@ -1,4 +1,4 @@
-//! A test program that cargo has built, and its process. IO.
+//! A test binary built by cargo, and its process. IO.
 
 use std::cmp::Reverse;
 use std::fs::{self, File};
@@ -28,7 +28,7 @@ impl Program {
         let root = std::env::current_dir()?;
         let mut programs = Vec::new();
         for line in messages.lines() {
-            let message: Value = serde_json::from_str(line).context("a message of cargo")?;
+            let message: Value = serde_json::from_str(line).context("invalid cargo message")?;
             if let Some(mut program) = Self::of(&message, &root, words) {
                 program.tests = program.count()?;
                 programs.push(program);
@@ -73,7 +73,7 @@ impl Program {
     fn count(&self) -> Result<usize> {
         let output = self.command().arg("--list").output().with_context(|| self.name.clone())?;
         let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{} does not list its tests: {errors}", self.name);
+        ensure!(output.status.success(), "cannot list the tests of {}: {errors}", self.name);
         let list = String::from_utf8_lossy(&output.stdout);
         Ok(list.lines().filter(|line| line.ends_with(": test")).count())
     }

@@ -1,4 +1,4 @@
-//! From what test programs print to the closing lines. Pure.
+//! Parses test output and formats the summary. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -36,7 +36,7 @@ impl Outcome {
             counts.split_once(" passed")?.0.parse::<usize>().ok()
         });
         if outcome.failed.is_empty() && (passed.is_none() || !has_succeeded) {
-            outcome.failed.push("the program ended before its tests did".to_owned());
+            outcome.failed.push("the binary exited before its tests ended".to_owned());
         }
         for (test, need) in left_out.lines().filter_map(|line| line.split_once('\t')) {
             if !outcome.failed.iter().any(|failed| failed == test) {

@@ -118,7 +118,7 @@ fn sources(tree: &Path, is_selected: impl Fn(&str) -> bool) -> Result<String> {
 
 fn read(tree: &Path, file: &str) -> Result<String> {
     let path = tree.join(file);
-    fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))
+    fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))
 }
 
 fn parse(tree: &Path, file: &str) -> Result<Value> {

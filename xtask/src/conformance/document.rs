@@ -1,4 +1,4 @@
-//! The tables of `docs/reference/conformance.md`. Pure.
+//! Parses the tables of `docs/reference/conformance.md`. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -129,7 +129,7 @@ fn statement_line(document: &mut Document, version: &str, line: &str) -> Result<
         for id in list.split_whitespace().filter(|word| word.starts_with("MQTT-")) {
             let key = Key::new(version, checked(id.trim_end_matches([',', ';', ':', '.']))?);
             if document.has(&key) {
-                return Err(format!("{key} stands here a second time: remove one"));
+                return Err(format!("{key} is listed a second time: remove one"));
             }
             document.not_bound.insert(key);
         }
@@ -140,15 +140,17 @@ fn statement_line(document: &mut Document, version: &str, line: &str) -> Result<
         [_, same] => Statement::SameAs(checked(same)?.to_owned()),
         [_, summary, modules, tests] => {
             if summary.is_empty() || modules.is_empty() {
-                return Err("a summary and a module are needed".to_owned());
+                return Err("a summary and a module are required".to_owned());
             }
             Statement::Held { modules: quoted(modules)?, evidence: evidence(tests)? }
         }
-        _ => return Err("a row has an id and the 5.0 id, or id, summary, module, test".to_owned()),
+        _ => {
+            return Err("a row needs an id and the 5.0 id, or id, summary, module, test".to_owned());
+        }
     };
     let key = Key::new(version, checked(cells[0])?);
     if document.has(&key) {
-        return Err(format!("{key} stands here a second time: remove one"));
+        return Err(format!("{key} is listed a second time: remove one"));
     }
     document.statements.insert(key, statement);
     Ok(())
@@ -157,7 +159,7 @@ fn statement_line(document: &mut Document, version: &str, line: &str) -> Result<
 fn not_shown_line(document: &mut Document, line: &str) -> Result<(), String> {
     let Some(cells) = cells(line) else { return Ok(()) };
     let [id, version, state, reason] = cells[..] else {
-        return Err("a row has an id, a version, a state and a reason".to_owned());
+        return Err("a row needs an id, a version, a state and a reason".to_owned());
     };
     if reason.is_empty() {
         return Err(format!("{id} needs a reason"));
@@ -165,7 +167,7 @@ fn not_shown_line(document: &mut Document, line: &str) -> Result<(), String> {
     let key = Key::new(version, checked(id)?);
     match document.not_shown.insert(key, state_of(state)?.to_owned()) {
         None => Ok(()),
-        Some(_) => Err(format!("{id} stands here a second time: remove one")),
+        Some(_) => Err(format!("{id} is listed a second time: remove one")),
     }
 }
 
@@ -189,7 +191,7 @@ fn checked(id: &str) -> Result<&str, String> {
                 && number.len() <= 2,
         )
     };
-    if is_id() == Some(true) { Ok(id) } else { Err(format!("{id:?} is no id of a statement")) }
+    if is_id() == Some(true) { Ok(id) } else { Err(format!("{id:?} is not a statement id")) }
 }
 
 fn evidence(cell: &str) -> Result<Evidence, String> {
@@ -198,7 +200,7 @@ fn evidence(cell: &str) -> Result<Evidence, String> {
     }
     let tests = quoted(cell)?.into_iter().map(|test| match test.rsplit_once("::") {
         Some((path, name)) => Ok((path.to_owned(), name.to_owned())),
-        None => Err(format!("`{test}` is no test: write `path::name`")),
+        None => Err(format!("invalid test `{test}`: write `path::name`")),
     });
     Ok(Evidence::Tests(tests.collect::<Result<_, _>>()?))
 }

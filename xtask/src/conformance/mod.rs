@@ -1,5 +1,5 @@
-//! Checks `docs/reference/conformance.md`: every statement of MQTT that binds a server has a module that holds it and a test that
-//! shows it, or stands among those that are not shown yet. IO: reads files.
+//! Checks `docs/reference/conformance.md`: every normative MQTT statement for servers must have an
+//! implementing module and a test, or be listed as untested. IO: reads files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -32,7 +32,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     for breach in &breaches {
         eprintln!("{DOCUMENT}: {breach}");
     }
-    ensure!(breaches.is_empty(), "{} breaches in {DOCUMENT}", breaches.len());
+    ensure!(breaches.is_empty(), "{} violations in {DOCUMENT}", breaches.len());
     Ok(())
 }
 
@@ -71,10 +71,10 @@ fn check(document: &Document, read: &dyn Fn(&str) -> Option<String>) -> Vec<Stri
         }
     }
     let gaps = document.gaps();
-    breaches.extend(gaps.iter().map(|key| format!("{key} stands nowhere: add its row")));
+    breaches.extend(gaps.iter().map(|key| format!("{key} is not listed: add its row")));
     let unknown = |key: &&Key| !document.statements.contains_key(key);
     breaches.extend(document.not_shown.keys().filter(unknown).map(|key| {
-        format!("{key} is not shown yet, and no table of its version has it: correct the id")
+        format!("{key} is listed as untested, but is in no table of its version: correct the id")
     }));
     breaches
 }
@@ -84,7 +84,7 @@ fn check_totals(document: &Document, expected: &[(&str, usize)]) -> Vec<String> 
     let wrong = expected.iter().filter_map(|&(version, expected)| {
         let named = document.named(version);
         (named != expected).then(|| {
-            format!("{named} statements of MQTT {version} are named, and it has {expected}")
+            format!("{named} statements of MQTT {version} are listed, expected {expected}")
         })
     });
     wrong.collect()
@@ -95,13 +95,13 @@ fn check_evidence(document: &Document, key: &Key, evidence: &Evidence) -> Option
     match (evidence, document.not_shown.get(key)) {
         (Evidence::Tests(_), None) => None,
         (Evidence::Tests(_), Some(_)) => {
-            Some(format!("{key} has a test: take it from the list of what is not shown yet"))
+            Some(format!("{key} has a test: remove it from the untested statements"))
         }
         (Evidence::None(state), Some(listed)) if state == listed => None,
         (Evidence::None(state), Some(listed)) => {
-            Some(format!("{key} is {state} in its table and {listed} at the end: say the same"))
+            Some(format!("{key} is {state} in its table and {listed} at the end: make them match"))
         }
-        (Evidence::None(_), None) => Some(format!("{key} has no test: write one, and name it")),
+        (Evidence::None(_), None) => Some(format!("{key} has no test: write one, and list it")),
     }
 }
 
@@ -119,7 +119,7 @@ fn counts(document: &Document) -> Vec<String> {
                 all += 1;
                 shown += usize::from(document.is_shown(statement));
             }
-            format!("MQTT {version}: {shown} of {all} statements shown")
+            format!("MQTT {version}: {shown} of {all} statements tested")
         })
         .collect()
 }
@@ -146,7 +146,7 @@ fn is_compiled(path: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
     let is_crate = |folder: &str| read(&format!("{folder}/Cargo.toml")).is_some();
     match (last, file) {
         ("src", "lib.rs" | "main.rs") | ("tests", _) if is_crate(above) => return true,
-        // A test in a folder of its own.
+        // A test in a directory of its own.
         (_, "main.rs") => {
             let tests = above.strip_suffix("/tests");
             return tests.is_some_and(is_crate);

@@ -49,7 +49,7 @@ fn a_good_document_is_counted() {
     let (document, breaches) = document::parse(GOOD);
     assert_eq!(breaches, [""; 0]);
     assert_eq!(check(&document, &file), [""; 0]);
-    let expected = ["MQTT 5.0: 1 of 2 statements shown", "MQTT 3.1.1: 1 of 2 statements shown"];
+    let expected = ["MQTT 5.0: 1 of 2 statements tested", "MQTT 3.1.1: 1 of 2 statements tested"];
     assert_eq!(counts(&document), expected);
 }
 
@@ -57,7 +57,7 @@ fn a_good_document_is_counted() {
 fn statements_that_do_not_bind_this_server_count_as_named() {
     let (document, _) = document::parse(GOOD);
     assert_eq!(check_totals(&document, &[("5.0", 5), ("3.1.1", 2)]), [""; 0]);
-    let expected = ["2 statements of MQTT 3.1.1 are named, and it has 3"];
+    let expected = ["2 statements of MQTT 3.1.1 are listed, expected 3"];
     assert_eq!(check_totals(&document, &[("5.0", 5), ("3.1.1", 3)]), expected);
 }
 
@@ -71,18 +71,18 @@ fn what_is_not_so_is_named() {
         ("| MQTT-3.1.0-2 | two", "| MQTT-3.1.0-1 | two", "a second time"),
         ("| MQTT-3.1.0-2 | two", "| MQTT-3.1.0-5 | two", "a second time"),
         ("MQTT-3.1.0-4", "MQTT-3.1.0-5", "a second time"),
-        ("MQTT-3.1.0-5, MQTT-3.1.0-4.", "MQTT-3.1.0-5.", "MQTT-3.1.0-4 of MQTT 5.0 stands nowhere"),
-        ("| MQTT-3.1.0-2 | two", "| MQTT-3.1-2 | two", "no id of a statement"),
-        ("| MQTT-3.1.0-2 | two", "| MQTT-3.1.0-x | two", "no id of a statement"),
+        ("MQTT-3.1.0-5, MQTT-3.1.0-4.", "MQTT-3.1.0-5.", "MQTT-3.1.0-4 of MQTT 5.0 is not listed"),
+        ("| MQTT-3.1.0-2 | two", "| MQTT-3.1-2 | two", "not a statement id"),
+        ("| MQTT-3.1.0-2 | two", "| MQTT-3.1.0-x | two", "not a statement id"),
         ("| MQTT-3.1.0-2 | MQTT-3.1.0-2 |", "| MQTT-3.1.0-2 | MQTT-3.1.0-3 |", "not in a table"),
         ("- missing", "- later", "neither untested nor missing"),
-        ("- missing", "`x/src/b.rs::two`", "take it from the list"),
-        ("- missing", "- untested", "say the same"),
+        ("- missing", "`x/src/b.rs::two`", "remove it from the untested"),
+        ("- missing", "- untested", "make them match"),
         ("| MQTT-3.1.0-2 | 5.0 | missing | nobody did it |\n", "", "has no test"),
         ("| nobody did it", "| ", "needs a reason"),
         ("| 5.0 | missing", "| 3.1 | missing", "correct the id"),
         ("`x/src/lib.rs`, `x/src/b.rs`", "x/src/lib.rs", "between backticks"),
-        ("| two |", "|", "a row has an id"),
+        ("| two |", "|", "a row needs an id"),
         ("`x/src/lib.rs::one`", "`one`", "write `path::name`"),
     ];
     for (from, to, words) in rows {

@@ -1,11 +1,11 @@
-//! The help of every command, as the programs print it. IO.
+//! Collects the `--help` output of every command. IO.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// The help of all programs in this folder.
+/// The help of all binaries in this directory.
 pub(super) fn all(folder: &Path) -> Result<String> {
     let mut text = String::new();
     for program in ["kubectl-mqtt", "mqtt-operator", "mqtt-broker"] {
@@ -14,13 +14,14 @@ pub(super) fn all(folder: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// What a program of this folder prints. `words` begin with its name.
+/// The output of a binary in this directory. The first of `words` is its name.
 pub(super) fn printed(folder: &Path, words: &[&str]) -> Result<String> {
     let program = folder.join(words[0]);
     // The help shows the values of variables.
     let output = Command::new(&program).args(&words[1..]).env_clear().output();
-    let output = output.with_context(|| format!("run {}: build it first", program.display()))?;
-    ensure!(output.status.success(), "{} fails", words.join(" "));
+    let output =
+        output.with_context(|| format!("cannot run {}: build it first", program.display()))?;
+    ensure!(output.status.success(), "{} failed", words.join(" "));
     Ok(String::from_utf8(output.stdout)?)
 }
 

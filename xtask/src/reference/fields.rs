@@ -1,4 +1,4 @@
-//! A JSON schema as a table of fields. Pure.
+//! Renders a JSON schema as a table of fields. Pure.
 
 use std::collections::BTreeMap;
 

@@ -33,7 +33,7 @@ pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
     );
     pages.push(("broker-toml.md".into(), "Keys of broker.toml".into(), keys));
     let own = std::env::current_exe()?;
-    let programs = own.parent().context("a program lies in a folder")?;
+    let programs = own.parent().context("the binary has no parent directory")?;
     pages.push(("commands.md".into(), "Commands".into(), commands::all(programs)?));
     let files = pages.into_iter().map(|(name, title, text)| {
         (root.join("docs/reference").join(name), format!("{NOTICE}\n# {title}\n\n{text}"))

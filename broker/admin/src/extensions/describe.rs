@@ -1,4 +1,4 @@
-//! Joins the records of extensions with what the brokers report. Pure.
+//! Combines extension records with the brokers' status reports. Pure.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) fn summaries(view: &View, reports: &Reports) -> Vec<ExtensionSummary>
     rows
 }
 
-/// Only chosen fields leave. A setting's value may be a secret, and so may a secret's path.
+/// Returns only allowlisted fields: setting values and secret paths may be sensitive.
 pub(super) fn detail(view: &View, reports: &Reports, name: &str) -> Option<ExtensionDetail> {
     let record = records::<ExtensionRecord>(&view.policy).find(|record| record.name == name)?;
     let (extension, statuses) = (read(record), on_brokers(reports, record));
@@ -53,7 +53,7 @@ pub(super) fn detail(view: &View, reports: &Reports, name: &str) -> Option<Exten
     })
 }
 
-/// The extensions whose hook `deliver` sees the messages of a topic, in their order.
+/// The extensions whose `deliver` hook applies to a topic, in execution order.
 pub(crate) fn at_delivery(policy: &Policy, topic: &str) -> Vec<String> {
     let sees = |ExtensionRecord { spec, module }: &ExtensionRecord| {
         let is_covered = match spec.topics.is_empty() {
@@ -91,7 +91,7 @@ fn summary(
     })
 }
 
-/// Each broker's status. It is `Starting` where a broker has no record or another one.
+/// Each broker's status; `Starting` if its record is missing or differs.
 fn on_brokers<'a>(reports: &'a Reports, record: &Opaque) -> BTreeMap<&'a str, IntegrationStatus> {
     let version = Digest::of(record.body.as_bytes()).to_string();
     let absent = IntegrationStatus {
@@ -110,7 +110,7 @@ fn on_brokers<'a>(reports: &'a Reports, record: &Opaque) -> BTreeMap<&'a str, In
     statuses.collect()
 }
 
-/// A record that this broker can't read shows only its name and its problem.
+/// An undecodable record shows only its name and the error.
 fn read(record: &Opaque) -> ExtensionRecord {
     record.read().unwrap_or_else(|| ExtensionRecord {
         spec: ExtensionSpec { name: record.name.clone(), ..ExtensionSpec::default() },
@@ -121,9 +121,9 @@ fn read(record: &Opaque) -> ExtensionRecord {
 fn grants(allow: &ExtensionGrants) -> Vec<String> {
     let flags = [
         (allow.log, "write to the log"),
-        (allow.metrics, "keep metrics"),
-        (allow.attributes, "use the attributes of connections"),
-        (allow.logins, "let in users without a record"),
+        (allow.metrics, "record metrics"),
+        (allow.attributes, "use connection attributes"),
+        (allow.logins, "authenticate external users"),
         (allow.disconnect, "disconnect clients"),
         (allow.store_bytes > 0, "use a key-value store"),
     ];

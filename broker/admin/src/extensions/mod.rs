@@ -1,4 +1,4 @@
-//! Extensions in the whole cluster, and the clients that they disconnect.
+//! Routes for cluster-wide extension status, and disconnects requested by extensions.
 
 mod describe;
 
@@ -25,13 +25,13 @@ use super::route::{Answer, Call, Route, get, post};
 
 pub(super) use describe::at_delivery;
 
-/// Disconnections that are under way. Further ones wait in the extensions' queue.
+/// Maximum concurrent disconnects. Others wait in the extensions' queue.
 const DISCONNECTS_MAX: usize = 8;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Viewer, path::EXTENSIONS, list, "The extensions, with their counters."),
-        post(Viewer, path::EXTENSION, read, "One extension. An operator also gets its log."),
+        get(Viewer, path::EXTENSIONS, list, "Lists extensions and their counters."),
+        post(Viewer, path::EXTENSION, read, "Returns an extension and, for operators, its log."),
     ]
 }
 
@@ -39,7 +39,7 @@ pub(super) fn questions() -> Vec<Served> {
     vec![Served::of::<Statuses>()]
 }
 
-/// A broker's status of one extension with its log, or of all.
+/// Peer query for the status of all extensions, or of one with its log.
 #[derive(Serialize, Deserialize)]
 struct Statuses {
     only: Option<String>,
@@ -65,7 +65,7 @@ async fn list(
     Ok(Json(Gathered { answer: with_view(&context, join).await?, silent }))
 }
 
-/// A log may quote payloads. So a viewer gets none, and the audit has each look at one.
+/// Logs may contain payloads, so viewers cannot read them and every read is audited.
 async fn read(
     Call(context, caller, body): Call<ExtensionRequest, Caller>,
 ) -> Answer<Gathered<ExtensionDetail>> {
@@ -93,7 +93,7 @@ fn missing(name: &str) -> Refusal {
     Refusal::new(Reason::NotFound, format!("there is no extension {:?}", cut(name)))
 }
 
-/// Disconnects the clients that this broker's extensions name, until it is dropped.
+/// Executes disconnect requests from local extensions until dropped.
 pub(crate) async fn disconnect_for(context: AdminContext) {
     let mut under_way = JoinSet::new();
     loop {
@@ -109,7 +109,7 @@ pub(crate) async fn disconnect_for(context: AdminContext) {
     }
 }
 
-/// A client of this broker costs the peers nothing.
+/// Peers are not queried if the client is local.
 async fn disconnect(context: &AdminContext, extension: &str, client_id: String) {
     let actor = Actor::new(Via::Broker, format!("extension {extension}"));
     let request = DisconnectRequest { client_id, drop_will: false };
@@ -119,6 +119,6 @@ async fn disconnect(context: &AdminContext, extension: &str, client_id: String) 
     let Ok(parts) = everywhere(context, &actor, Disconnect(request)).await else { return };
     if let Some(silent) = parts.silent.first().filter(|_| !parts.given.values().any(|had| *had)) {
         let (broker, reason) = (&silent.broker, &silent.reason);
-        tracing::debug!(%extension, %broker, %reason, "a broker may keep a client connected");
+        tracing::debug!(%extension, %broker, %reason, "a broker did not confirm a disconnect");
     }
 }

@@ -1,8 +1,8 @@
-//! The layout of the history: three rings of slots, from fine to coarse.
+//! Storage layout of the metrics history: three ring buffers of decreasing resolution.
 //!
-//! The time says which slot a sample goes to, so there is no index that could break. A slot has the
-//! tick of its latest sample, the number of its samples, their means and a checksum. A slot that is
-//! damaged, or is of another time, is a gap.
+//! A sample's time determines its slot, so there is no index to corrupt. A slot stores the tick of
+//! its latest sample, the sample count, the means and a checksum. A corrupt or outdated slot reads
+//! as a gap.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use super::file::HistoryFile;
 use super::row::{COLUMNS, Row};
 
-/// Between two samples. A tick is the number of such spans since 1970.
+/// The sampling interval. A tick counts these intervals since the Unix epoch.
 pub(super) const SAMPLE_SECONDS: u32 = 5;
-/// The ranges that can be asked for.
+/// Valid query ranges.
 pub(crate) const RANGE_SECONDS: RangeInclusive<u32> = 10..=7 * 24 * 3_600;
 
 /// The seconds that a slot of each ring covers.
 const STEPS: [u32; 3] = [SAMPLE_SECONDS, 120, 900];
 const POINTS_MAX: u32 = 720;
-/// More than a window has points, so a new sample doesn't take the slot of the oldest one.
+/// Exceeds the points per window, so a new sample never overwrites the oldest point.
 const SLOTS: u32 = 736;
 const SLOT_BYTES: usize = 128;
 const CHECKED_BYTES: usize = SLOT_BYTES - 4;
@@ -29,7 +29,7 @@ const _: () = assert!(8 + 4 * COLUMNS <= CHECKED_BYTES);
 const RING_BYTES: usize = SLOTS as usize * SLOT_BYTES;
 pub(super) const BYTES: usize = STEPS.len() * RING_BYTES;
 
-/// The time that all brokers get to store a sample before it is asked for.
+/// Time allowed for all brokers to store a sample before it is queried.
 const SETTLING: Duration = Duration::from_secs(1);
 
 pub(super) fn tick_at(since_1970: Duration) -> u32 {
@@ -87,7 +87,7 @@ pub(super) fn add(file: &mut HistoryFile, tick: u32, sample: &Row) {
     }
 }
 
-/// The points in time that are asked for. One broker chooses them for all.
+/// The timestamps of a query, chosen by the coordinating broker.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Window {
     step_seconds: u32,
@@ -96,7 +96,7 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// The finest points that cover the range up to `now`.
+    /// The highest-resolution window that covers the range up to `now`.
     pub(crate) fn until(now: Duration, range_seconds: u32) -> Self {
         let covers = |step: &u32| step * POINTS_MAX >= range_seconds;
         let step_seconds = STEPS.into_iter().find(covers).unwrap_or(STEPS[STEPS.len() - 1]);

@@ -1,6 +1,6 @@
-//! A file of fixed size that never fails. While the disk refuses it, its bytes are in memory. IO.
+//! A fixed-size file that falls back to memory while disk writes fail. IO.
 //!
-//! Nothing is synced. The kernel has each write, so only a loss of power costs samples.
+//! Writes are not synced. They reach the kernel, so only a power failure loses samples.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 pub(super) const FILE_NAME: &str = "history";
-/// Writes to memory before the disk is tried again: those of about five minutes.
+/// In-memory writes before the disk is retried: about five minutes' worth.
 pub(super) const WRITES_BEFORE_RETRY: u32 = 180;
 
 pub(super) struct HistoryFile {
@@ -32,7 +32,7 @@ impl HistoryFile {
         Self { path, size, place }
     }
 
-    /// The bytes there; none if they can't be read.
+    /// Returns an empty vector on a read error.
     pub(super) fn read(&self, offset: usize, length: usize) -> Vec<u8> {
         match &self.place {
             Place::Memory { bytes, .. } => bytes[offset..offset + length].to_vec(),
@@ -61,7 +61,7 @@ impl HistoryFile {
     }
 }
 
-/// Takes all blocks now, so a disk that fills up later still has room for the samples.
+/// Preallocates the file, so samples can still be written on a full disk.
 fn allocate(path: &Path, size: usize) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let file =
@@ -78,9 +78,9 @@ fn allocate(path: &Path, size: usize) -> io::Result<File> {
 
 fn in_memory(path: &Path, size: usize, error: &io::Error) -> Place {
     let file = path.display();
-    tracing::warn!(%file, %error, "the history of the charts stays in memory until it can be written");
+    tracing::warn!(%file, %error, "cannot write the metrics history; keeping it in memory");
     let mut bytes = vec![0; size];
-    // What can't be read is a gap.
+    // Unreadable data becomes a gap.
     let _ = File::open(path).and_then(|file| file.read_exact_at(&mut bytes, 0));
     Place::Memory { bytes, writes: 0 }
 }

@@ -1,7 +1,7 @@
-//! The broker's own numbers of the last seven days, for the console's charts.
+//! Seven-day metrics history for the console's charts.
 //!
-//! A task reads the counters that the metrics read, so no message pays for it. The samples live in a
-//! file, not in memory.
+//! A task samples the existing metrics counters, so there is no per-message cost. Samples are
+//! stored in a file, not in memory.
 
 mod archive;
 mod file;
@@ -22,9 +22,9 @@ pub(crate) use archive::{RANGE_SECONDS, Window};
 pub(crate) use routes::{questions, routes};
 pub(crate) use row::Row;
 
-/// Waking a little late keeps a sample out of the step before its own.
+/// Waking slightly late keeps a sample out of the previous interval.
 const WAKE_MARGIN: Duration = Duration::from_millis(20);
-/// A loss of messages counts as a problem for this long.
+/// How long message loss is reported as a problem.
 const LOSS_MEMORY: Duration = Duration::from_secs(60);
 
 /// The samples of one broker.
@@ -52,13 +52,13 @@ impl History {
         config.cluster.is_some() || config.console.listen.is_some()
     }
 
-    /// The gauges of this moment with the latest rates, and whether there are any rates yet.
+    /// Current gauges with the latest rates, and whether rates are available yet.
     pub(crate) fn now(&self) -> (Row, bool) {
         let sample = lock(&self.latest).sample.clone();
         (Row::read(&self.parts).with_rates_of(sample.as_ref()), sample.is_some())
     }
 
-    /// Whether clients have lost messages for lack of room in the last minute.
+    /// Whether a capacity limit caused message loss in the last minute.
     pub(crate) fn is_losing(&self) -> bool {
         lock(&self.latest).lost_at.is_some_and(|at| at.elapsed() < LOSS_MEMORY)
     }
@@ -73,8 +73,8 @@ impl History {
         self.is_on().then(|| act(lock(&self.file).get_or_insert_with(open)))
     }
 
-    /// Samples until the future is dropped. The wall clock places a sample, so all brokers' samples
-    /// line up. The monotonic clock gives the rates, so a jump of the wall clock falsifies none.
+    /// Samples until dropped. Timestamps use the wall clock, so they align across brokers. Rates
+    /// use the monotonic clock, so clock jumps do not distort them.
     pub(crate) async fn run(self: Arc<Self>) {
         let step = Duration::from_secs(SAMPLE_SECONDS.into());
         let (mut before, mut read_at, mut last) = (Row::read(&self.parts), Instant::now(), 0);
@@ -83,7 +83,7 @@ impl History {
             let rest = step.saturating_sub(Duration::from_millis(into_step as u64));
             tokio::time::sleep(rest + WAKE_MARGIN).await;
             let tick = archive::tick_at(since_1970());
-            // A rate over a moment would be a spike.
+            // A rate over a very short interval would be a spike.
             if tick == last || read_at.elapsed() < step / 5 {
                 continue;
             }

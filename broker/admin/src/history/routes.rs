@@ -1,4 +1,4 @@
-//! The history of the cluster's numbers.
+//! Route that returns the cluster's metrics history.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::refusal::Refusal;
 use crate::route::{Answer, Call, Route, post};
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![post(Viewer, path::METRICS_HISTORY, history, "The numbers of up to seven days.")]
+    vec![post(Viewer, path::METRICS_HISTORY, history, "Returns up to 7 days of metrics.")]
 }
 
 pub(crate) fn questions() -> Vec<Served> {

@@ -1,4 +1,4 @@
-//! The numbers of one sample, and how those of several brokers add up.
+//! One metrics sample, and its aggregation across brokers.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::Window;
 use crate::metrics::DROPS;
 use crate::parts::AdminParts;
 
-/// The places in a row. Files and peers rely on them, so they never move.
+/// Column indices. Files and peers depend on them, so they must not change.
 #[derive(Clone, Copy)]
 pub(super) enum Column {
     Connections,
@@ -34,7 +34,7 @@ pub(super) enum Column {
 }
 
 pub(super) const COLUMNS: usize = Column::Drops as usize + DROPS.len();
-/// Every broker has a copy of these.
+/// Columns that describe replicated state.
 const REPLICATED: Range<usize> = Column::AwaySessions as usize..Column::MessagesIn as usize;
 /// Counters in a reading, and rates per second in a sample.
 const COUNTED: Range<usize> = Column::MessagesIn as usize..COLUMNS;
@@ -44,7 +44,7 @@ const COUNTED: Range<usize> = Column::MessagesIn as usize..COLUMNS;
 pub(crate) struct Row(pub(super) Vec<f64>);
 
 impl Row {
-    /// The gauges and counters of this moment.
+    /// Reads the current gauges and counters.
     pub(super) fn read(parts: &AdminParts) -> Self {
         let readings: Vec<_> = parts.workers.iter().map(|worker| worker.counters.read()).collect();
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
@@ -102,12 +102,12 @@ impl Row {
         places.map(|((reason, _), index)| (reason, self.at(index)))
     }
 
-    /// Whether messages were dropped that their receivers had a right to, and had no room for.
+    /// Whether authorised deliveries were dropped for lack of capacity.
     pub(super) fn has_losses(&self) -> bool {
         self.drops().any(|(why, rate)| rate > 0.0 && matches!(why, "queue_full" | "slow_consumer"))
     }
 
-    /// The numbers of several brokers together; `None` of none.
+    /// Aggregates the rows of several brokers; `None` if there are no rows.
     pub(crate) fn sum<'a>(rows: impl IntoIterator<Item = &'a Self>) -> Option<Self> {
         rows.into_iter().cloned().reduce(|sum, row| {
             Self::of(|index| match REPLICATED.contains(&index) {
@@ -157,7 +157,7 @@ fn rounded(number: f64) -> f64 {
 }
 
 impl Window {
-    /// The history that the brokers' rows for this window make together.
+    /// Merges the brokers' rows for this window.
     pub(crate) fn join(self, brokers: &[Vec<Option<Row>>]) -> MetricsHistory {
         let times = self.times();
         let given = |point: usize| brokers.iter().filter_map(move |rows| rows.get(point)?.as_ref());

@@ -18,21 +18,21 @@ use super::views::{Page, Views, Wish};
 use crate::refusal::Refusal;
 use crate::workers::command;
 
-/// Polls that wait. A further one is refused.
+/// Maximum number of queued polls.
 const POLLS_MAX: usize = 128;
-/// While views exist and nobody polls, their leases are checked this often.
+/// Lease check interval while views exist but are not polled.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// What a poll wants beside its lease.
+/// The data that a poll reads when it renews its lease.
 pub(super) enum Read {
-    /// Only that. The broker that the caller has reached sends this first, and audits a new view.
+    /// Only renews the lease. The coordinating broker sends this first, and audits a new view.
     Nothing,
-    /// The ring from this number on.
+    /// Ring buffer entries from this sequence number.
     From(Option<u64>),
     Tree(TreeQuery),
 }
 
-/// One broker's answer to a poll.
+/// One broker's response to a poll.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) ends_at_ms: u64,
@@ -43,7 +43,7 @@ pub(super) struct Part {
 
 type Job = (Actor, Wish, Read, oneshot::Sender<Result<Part, Refusal>>);
 
-/// The way to the task.
+/// Handle to the live view task.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Desk(Arc<OnceLock<mpsc::Sender<Job>>>);
 
@@ -66,14 +66,14 @@ impl Desk {
         let _ = jobs.try_send((actor.clone(), wish, read, reply));
         answer
             .await
-            .map_err(|_| Refusal::new(Reason::Overloaded, "too many polls wait: try again"))?
+            .map_err(|_| Refusal::new(Reason::Overloaded, "too many pending polls: try again"))?
     }
 }
 
 struct Clerk {
     workers: Arc<[WorkerHandle]>,
     views: Views,
-    /// `None` while nobody looks at it.
+    /// `None` while no view uses it.
     tree: Option<Tree>,
     clock: Clock,
 }
@@ -119,7 +119,7 @@ impl Clerk {
         Ok(part)
     }
 
-    /// Tells the workers which taps are wanted now, and takes what they have caught.
+    /// Sends the active taps to the workers and collects their captures.
     async fn collect(&mut self) -> Result<(), Refusal> {
         let specs: Arc<[TapSpec]> = self.views.taps(self.clock.now()).into();
         let (mut catches, mut tallies) = (Vec::new(), Vec::new());
@@ -140,7 +140,7 @@ impl Clerk {
         Ok(())
     }
 
-    /// A pass over the tree would hold up the acceptors, which may share this thread.
+    /// Traversing the tree would block the acceptors, which may share this thread.
     async fn with_tree<T: Send + 'static>(
         &mut self,
         work: impl FnOnce(&mut Tree) -> T + Send + 'static,
@@ -152,7 +152,7 @@ impl Clerk {
     }
 }
 
-/// The audit's words for a view with payloads.
+/// The audit text for a view with payloads.
 fn look_at(subject: &Subject) -> String {
     match subject {
         Subject::Client(client_id) => format!("traced the client {client_id} with payloads"),

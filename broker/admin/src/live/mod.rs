@@ -1,7 +1,7 @@
-//! Live views: traces, watched filters and the tree of topics.
+//! Live views: packet traces, watched topic filters and the topic tree.
 //!
-//! A poll goes to every broker. There the [`desk`] renews the view's lease, names the taps to the
-//! workers and takes what they have caught. `views` and `tree` are pure.
+//! A poll goes to every broker, where [`desk`] renews the view's lease, installs taps on the
+//! workers and collects their captures. `views` and `tree` are pure.
 
 mod desk;
 mod tree;
@@ -42,9 +42,9 @@ const OPEN_MAX: usize = 100;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Viewer, path::TRACES_POLL, trace, "The packets of a client or a topic, live."),
-        post(Operator, path::MESSAGES_WATCH, watch, "The messages of a filter, live."),
-        post(Viewer, path::TOPICS_TREE, topics, "The topics that are published to, live."),
+        post(Viewer, path::TRACES_POLL, trace, "Polls a packet trace of a client or topic."),
+        post(Operator, path::MESSAGES_WATCH, watch, "Polls live messages on a topic filter."),
+        post(Viewer, path::TOPICS_TREE, topics, "Polls the live topic tree."),
     ]
 }
 
@@ -52,7 +52,7 @@ pub(super) fn questions() -> Vec<Served> {
     vec![Served::of::<Poll>()]
 }
 
-/// The next number in each broker's ring, by the broker's name.
+/// The next ring buffer sequence number, by broker name.
 type Cursor = BTreeMap<String, u64>;
 
 #[derive(Serialize, Deserialize)]
@@ -73,15 +73,15 @@ impl Question for Poll {
     }
 }
 
-/// Checks and audits a view here, and then polls it everywhere.
+/// Validates and audits a view locally, then polls all brokers.
 async fn poll(context: &AdminContext, caller: &Caller, poll: Poll) -> Result<Parts<Part>, Refusal> {
     let Wish { id, has_payloads, .. } = &poll.wish;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_plain) {
-        return Err(invalid(format!("id: give 1 to {ID_BYTES_MAX} letters, digits, - or _")));
+        return Err(invalid(format!("id: must be 1 to {ID_BYTES_MAX} letters, digits, - or _")));
     }
     if *has_payloads && caller.role < Operator {
-        let message = "payloads need the role operator: ask without them";
+        let message = "payloads need the role operator: retry without them";
         return Err(Refusal::new(Reason::Forbidden, message));
     }
     let actor = caller.actor();
@@ -92,7 +92,7 @@ async fn poll(context: &AdminContext, caller: &Caller, poll: Poll) -> Result<Par
 fn checked_filter(filter: String) -> Result<String, Refusal> {
     validate_filter(&filter).map_err(|problem| invalid(problem.to_string()))?;
     match is_shared(&filter) {
-        true => Err(invalid("no topic begins with $share: give the filter behind the share name")),
+        true => Err(invalid("no topic begins with $share: use the filter after the share name")),
         false => Ok(filter),
     }
 }
@@ -103,7 +103,7 @@ fn end_of(parts: &BTreeMap<String, Part>) -> (u64, bool) {
     (ends_at.unwrap_or_default(), parts.values().any(|part| part.has_ended))
 }
 
-/// The entries of all brokers, the oldest first, with the rest of their page.
+/// Entries from all brokers, oldest first, with the page metadata.
 async fn read_on(
     context: &AdminContext,
     caller: &Caller,
@@ -111,10 +111,10 @@ async fn read_on(
     cursor: Option<String>,
 ) -> Result<Gathered<(Vec<(String, Seen)>, TracePage)>, Refusal> {
     let cursor = cursor.map(|text| serde_json::from_str::<Cursor>(&text)).transpose();
-    let cursor = cursor.map_err(|_| invalid("cursor: send that of the last answer, or none"))?;
+    let cursor = cursor.map_err(|_| invalid("cursor: use the last response's, or omit it"))?;
     let mut cursor = cursor.unwrap_or_default();
     let parts = poll(context, caller, Poll { wish, cursor: cursor.clone(), tree: None }).await?;
-    // A silent broker keeps its place, and is read on when it answers again.
+    // Keep an unresponsive broker's position, to resume when it recovers.
     cursor.retain(|broker, _| parts.silent.iter().any(|silent| silent.broker == *broker));
     Ok(parts.joined(|given| {
         let ((ends_at, ended), mut entries, mut dropped) = (end_of(&given), Vec::new(), 0);
@@ -135,9 +135,9 @@ async fn trace(
     let TraceRequest { id, client_id, topic, payloads, cursor } = body;
     let subject = match (client_id, topic) {
         (Some(id), None) if (1..=usize::from(u16::MAX)).contains(&id.len()) => Subject::Client(id),
-        (Some(_), None) => return Err(invalid("client_id: give 1 to 65,535 bytes")),
+        (Some(_), None) => return Err(invalid("client_id: must be 1 to 65,535 bytes")),
         (None, Some(filter)) => Subject::Topic(checked_filter(filter)?),
-        _ => return Err(invalid("give either client_id or topic")),
+        _ => return Err(invalid("specify either client_id or topic")),
     };
     let wish = Wish { id, subject, has_payloads: payloads };
     let Gathered { answer: (entries, page), silent } =
@@ -181,7 +181,7 @@ async fn topics(
 ) -> Answer<Gathered<TopicTree>> {
     let TreeRequest { id, open, search, payloads } = body;
     if open.len() > OPEN_MAX {
-        return Err(invalid(format!("open: give at most {OPEN_MAX} topics")));
+        return Err(invalid(format!("open: must have at most {OPEN_MAX} topics")));
     }
     let search = search.filter(|text| !text.is_empty());
     let query = TreeQuery { open: open.into_iter().collect(), search };

@@ -1,4 +1,4 @@
-//! One broker's tree of topics, and the joining of all brokers' parts. Pure.
+//! A broker's live topic tree, and the merging of trees across brokers. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -8,19 +8,19 @@ use broker_core::tap::{Count, LastSeen, Tally};
 use broker_core::types::Millis;
 use serde::{Deserialize, Serialize};
 
-/// A topic that would exceed one of these counts for its nearest node.
+/// A topic that would exceed one of these limits is counted at its nearest ancestor.
 const NODES_MAX: usize = 30_000;
 const LEVELS_MAX: usize = 32;
-/// Levels and payloads. Payloads are left out from half of it on.
+/// Budget for topic levels and payloads. Payloads are omitted once half is used.
 const BYTES_MAX: usize = 16 << 20;
-/// The nodes of one answer, and those of one parent or one search in it.
+/// Node limits per response, and per parent or search within it.
 const ANSWER_NODES_MAX: usize = 1_500;
 const LIST_NODES_MAX: usize = 200;
 /// A message's weight in a rate falls to 1/e in this time.
 const RATE_MILLIS: f64 = 5_000.0;
 const SAMPLE_HASHES_MAX: usize = 16;
 
-/// The nodes that a poll wants.
+/// Selects the nodes that a poll returns.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct TreeQuery {
     pub(super) open: BTreeSet<String>,
@@ -41,7 +41,7 @@ pub(super) struct TreePart {
     nodes: Vec<(TopicNode, [Sample; 2])>,
 }
 
-/// A set of topics: its size, and its least hashes. They tell how far the brokers' sets overlap.
+/// Sketch of a topic set: its size and smallest hashes, to estimate overlap between brokers.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Sample(u64, BTreeSet<u32>);
 
@@ -68,7 +68,7 @@ impl Sample {
     }
 }
 
-/// A sum whose parts fade with their age.
+/// An exponentially decaying sum.
 #[derive(Debug, Clone, Copy, Default)]
 struct Fading(f64, Millis);
 
@@ -84,7 +84,7 @@ impl Fading {
 
 #[derive(Debug, Default)]
 struct Node {
-    /// Boxed, since a map takes room for eleven values with its first.
+    /// Boxed, because a map allocates space for eleven values on its first insert.
     children: BTreeMap<Box<str>, Box<Node>>,
     hash: u32,
     messages: u64,
@@ -122,7 +122,7 @@ impl Node {
         })
     }
 
-    /// Finds one more than a list holds, if there are more.
+    /// Collects up to one match beyond the list limit, to detect truncation.
     fn search<'a>(&'a self, own: Option<&str>, text: &str, found: &mut Vec<(String, &'a Self)>) {
         for (level, child) in &self.children {
             let topic = own.map_or_else(|| level.to_string(), |own| format!("{own}/{level}"));
@@ -141,7 +141,7 @@ impl Node {
 pub(super) struct Tree {
     root: Node,
     since: Millis,
-    /// The time that was counted. It fades like the counts, so their quotient is the rate.
+    /// Observation time. It decays like the counts, so their quotient is the rate.
     recent_seconds: Fading,
     nodes: usize,
     bytes: usize,
@@ -154,7 +154,7 @@ impl Tree {
         Self { root, since: now, recent_seconds: Fading(0.0, now), nodes: 0, bytes: 0, cut }
     }
 
-    /// Adds what the workers have counted since the last call.
+    /// Adds the workers' counts since the last call.
     pub(super) fn add(&mut self, now: Millis, tallies: Vec<Tally>) {
         self.recent_seconds.add(now, now.since(self.recent_seconds.1) as f64 / 1000.0);
         for tally in tallies {
@@ -257,8 +257,8 @@ impl Tree {
     }
 }
 
-/// The tree of the cluster. Each broker has given the first nodes of each list, so the first nodes of
-/// their union have all their counts.
+/// Merges the brokers' trees. Each contains the first nodes of every list, so the first nodes of
+/// the union have complete counts.
 pub(super) fn join(parts: impl Iterator<Item = TreePart>, query: &TreeQuery) -> TopicTree {
     let (mut tree, mut nodes) = (TopicTree::default(), Vec::new());
     for TreePart { totals, nodes: more } in parts {

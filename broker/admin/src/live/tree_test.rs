@@ -1,4 +1,4 @@
-//! The tree of topics: counts, rates, limits, and the joining of brokers.
+//! Tests of the topic tree: counts, rates, limits and merging.
 
 use broker_admin_api::TopicTree;
 use broker_core::tap::{Count, LastSeen, Tally};

@@ -1,4 +1,4 @@
-//! The live views of one broker: their leases and their rings. Pure.
+//! Leases and ring buffers of a broker's live views. Pure.
 
 use std::collections::VecDeque;
 
@@ -6,17 +6,17 @@ use broker_core::tap::{Catch, Seen, Subject, TAPS_MAX, TapSpec};
 use broker_core::types::Millis;
 use serde::{Deserialize, Serialize};
 
-/// A view ends so long after its last poll.
+/// A view expires this long after its last poll.
 const LEASE_MILLIS: u64 = 15_000;
-/// A view that was not polled for so long gives way to a new one that has no room.
+/// A view idle for this long may be evicted for a new one.
 const IDLE_MILLIS: u64 = 2_000;
 const TIME_LIMIT_MILLIS: u64 = 30 * 60_000;
 const VIEWS_OF_ONE_MAX: usize = 8;
-/// A full ring loses its oldest entries. It is also the largest page.
+/// Ring buffer capacity and maximum page size. A full buffer drops its oldest entries.
 const RING_ENTRIES_MAX: usize = 2_000;
 const RING_BYTES_MAX: usize = 1 << 20;
 
-/// A view as its caller names it. Another subject under the same `id` is another view.
+/// A requested view. The same `id` with a different subject is a different view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Wish {
     pub(super) id: String,
@@ -24,7 +24,7 @@ pub(super) struct Wish {
     pub(super) has_payloads: bool,
 }
 
-/// Why a view can't begin.
+/// The limit that prevents a new view.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Full {
     #[error("you have {VIEWS_OF_ONE_MAX} live views open: close one")]
@@ -41,7 +41,7 @@ pub(super) struct Lease {
     pub(super) has_ended: bool,
 }
 
-/// What a ring holds from a number on.
+/// Ring buffer entries from a given sequence number.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Page {
     pub(super) seen: Vec<Seen>,
@@ -74,7 +74,7 @@ impl Views {
         self.views.is_empty()
     }
 
-    /// Begins the view, or renews its lease.
+    /// Starts the view or renews its lease.
     pub(super) fn renew(&mut self, now: Millis, owner: &str, wish: &Wish) -> Result<Lease, Full> {
         self.expire(now);
         let known = self.views.iter().position(|view| view.owner == owner && view.wish == *wish);
@@ -92,7 +92,7 @@ impl Views {
             self.end_idle(now, None).ok_or(Full::OfBroker)?;
         }
         self.begun += 1;
-        // So the cursor of an earlier view, or of an earlier process, lies before this one's numbers.
+        // Cursors from an earlier view or process then precede all new sequence numbers.
         let first = now.0.saturating_mul(100_000);
         self.views.push(View {
             number: self.begun,
@@ -119,7 +119,7 @@ impl Views {
         self.views.retain(|view| now.since(view.polled_at) < LEASE_MILLIS);
     }
 
-    /// The taps that are wanted now. A view beyond its time limit has none.
+    /// The active taps. A view past its time limit has none.
     pub(super) fn taps(&mut self, now: Millis) -> Vec<TapSpec> {
         self.expire(now);
         let tap = |View { number, wish, .. }: &View| TapSpec {
@@ -145,7 +145,7 @@ impl Views {
         }
     }
 
-    /// The ring keeps what is read, since the answer may get lost.
+    /// Reading does not consume entries, because the response may be lost.
     pub(super) fn read(&self, number: u64, from: Option<u64>) -> Page {
         let Some(view) = self.views.iter().find(|view| view.number == number) else {
             return Page::default();

@@ -1,4 +1,4 @@
-//! Local accounts of the console: a kind of record, and its routes. None exists until somebody makes it.
+//! Local console accounts: the record type and its routes. There is no default account.
 
 use axum::http::HeaderMap;
 use axum::{Extension, Json};
@@ -20,13 +20,13 @@ use crate::refusal::Refusal;
 use crate::route::{Answer, Body, Call, Route, get, post};
 use crate::{AdminContext, console};
 
-/// Begins the name of a caller with an account.
+/// Name prefix of callers with a local account.
 pub(super) const ACCOUNT_PREFIX: &str = "account:";
 const NAME_BYTES_MAX: usize = 128;
 const PASSWORD_CHARS_MIN: usize = 12;
 const PASSWORD_CHARS_MAX: usize = 1_024;
 
-/// An account as brokers keep it.
+/// A stored account.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Account {
     #[serde(flatten)]
@@ -44,19 +44,20 @@ impl Kind for Account {
     fn validate(&self) -> Result<(), String> {
         let is_valid = (1..=NAME_BYTES_MAX).contains(&self.name().len())
             && self.name().chars().all(|c| c.is_ascii_alphanumeric() || "-._@".contains(c));
-        let advice = || format!("name: give 1 to {NAME_BYTES_MAX} letters, digits, -, ., _ and @");
+        let advice =
+            || format!("name: must be 1 to {NAME_BYTES_MAX} letters, digits, -, ., _ and @");
         is_valid.then_some(()).ok_or_else(advice)
     }
 }
 
 impl Account {
-    /// Changes with each new password. The salt is secret, so it tells nothing of the password.
+    /// Changes with the password, but reveals nothing about it because the salt is secret.
     pub(super) fn stamp(&self) -> String {
         fingerprint(self.password.as_str())
     }
 }
 
-/// The claim of a name and a password.
+/// Authenticates a username and password.
 pub(super) async fn claim(
     context: &AdminContext,
     party: Party,
@@ -64,7 +65,7 @@ pub(super) async fn claim(
     password: String,
 ) -> Result<Claim, Refusal> {
     let (desk, account) = (&context.desk, context.records.current().get::<Account>(name));
-    // The audit gets only the name of an account: any other text could be a password.
+    // Audit only existing account names: other text could be a password.
     let shown = account.as_ref().map(|_| format!("{ACCOUNT_PREFIX}{name}")).unwrap_or_default();
     if let Err(denial) = desk.failures.count(party, Some(name)) {
         return Ok(Claim { name: shown, ..Claim::nameless(denial) });
@@ -82,7 +83,7 @@ pub(super) async fn claim(
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Administrator, path::ACCOUNTS, list, "The local accounts, without their passwords."),
+        get(Administrator, path::ACCOUNTS, list, "Lists local accounts, without passwords."),
         post(Administrator, path::ACCOUNTS, set, "Creates or changes a local account."),
         post(Administrator, path::ACCOUNTS_REMOVE, remove, "Removes a local account."),
         post(Viewer, path::PASSWORD, change_password, "Changes the caller's own password.")
@@ -129,9 +130,9 @@ async fn change_password(
     let party = Party::of(caller.address, &headers);
     if let Err(denial) = claim(&context, party, name, old_password).await?.role {
         let refusal = refuse(&caller.name, caller.address, path::PASSWORD, denial);
-        // The status 401 would tell the page that its session has ended.
+        // The console would treat a 401 as an expired session.
         let is_wrong = denial == Denial::WrongPassword;
-        return Err(if is_wrong { invalid("old_password: it is wrong") } else { refusal });
+        return Err(if is_wrong { invalid("old_password: incorrect") } else { refusal });
     }
     let (password, now) = (new_hash(&context, "new_password", new_password).await?, now());
     if !context.desk.shares.take(Deed::NewPassword, name) {
@@ -143,7 +144,7 @@ async fn change_password(
             let summary = AccountSummary { password_changed_at: now, ..old.summary };
             Ok(Account { summary, password: password.clone() })
         }
-        false => Err(invalid("old_password: somebody has just changed it")),
+        false => Err(invalid("old_password: it was changed concurrently")),
     };
     let changed = change(&context, &caller.actor(), name, with_password).await?;
     let basis = Basis::new(Source::Account(fingerprint(password.as_str())), i64::MAX);
@@ -158,12 +159,12 @@ async fn new_hash(
 ) -> Result<PasswordHash, Refusal> {
     if !(PASSWORD_CHARS_MIN..=PASSWORD_CHARS_MAX).contains(&password.chars().count()) {
         let range = format!("{PASSWORD_CHARS_MIN} to {PASSWORD_CHARS_MAX}");
-        return Err(invalid(format!("{field}: give {range} characters")));
+        return Err(invalid(format!("{field}: must be {range} characters")));
     }
     context.desk.hashes.create(password).await
 }
 
-/// Changes an account as it is at the commit, so one that was removed meanwhile stays removed.
+/// Updates the account as of the commit, so a concurrent removal is not undone.
 async fn change(
     context: &AdminContext,
     actor: &Actor,

@@ -1,4 +1,4 @@
-//! Reads and writes the headers of browsers: cookies, and where a request comes from. Pure.
+//! Browser headers: cookies and request origin checks. Pure.
 
 use axum::http::header::{AsHeaderName, CACHE_CONTROL, COOKIE, HOST, ORIGIN, SET_COOKIE};
 use axum::http::{HeaderMap, HeaderValue};
@@ -6,10 +6,10 @@ use broker_admin_api::CONSOLE_HEADER;
 
 use crate::caller::Denial;
 
-/// Browsers send this header to HTTPS and to loopback. It compares the URLs that the browser sees, so no
-/// proxy disturbs it.
+/// Sent by browsers over HTTPS and loopback. It compares URLs as the browser sees them, so proxies
+/// do not affect it.
 const FETCH_SITE: &str = "sec-fetch-site";
-/// Longest origin that a cookie remembers.
+/// Maximum length of the origin stored in a cookie.
 const ORIGIN_BYTES_MAX: usize = 300;
 
 fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
@@ -25,13 +25,13 @@ pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
         .find_map(|(found, value)| (found == name).then_some(value))
 }
 
-/// Whether the browser says that a page of another origin has sent the request.
+/// Whether the browser marked the request as cross-origin.
 pub(crate) fn is_foreign(headers: &HeaderMap) -> bool {
     headers.get(FETCH_SITE).is_some_and(|site| site != "same-origin" && site != "none")
 }
 
-/// Refuses a login or a logout from a foreign page. Such a page can add a header only with the server's
-/// consent (CORS), which a broker never gives.
+/// Rejects a cross-origin login or logout. Another origin can add a header only if CORS allows it,
+/// which the broker never does.
 pub(super) fn check_login(headers: &HeaderMap) -> Result<(), Denial> {
     if is_foreign(headers) {
         return Err(Denial::ForeignPage);
@@ -39,8 +39,8 @@ pub(super) fn check_login(headers: &HeaderMap) -> Result<(), Denial> {
     headers.contains_key(CONSOLE_HEADER).then_some(()).ok_or(Denial::NoConsoleHeader)
 }
 
-/// The same for a change with a cookie. `own` is the origin of the page that has logged in. It stands in
-/// for `Host`, which a proxy may rewrite.
+/// Rejects a cross-origin change authenticated by cookie. `own` is the origin at login, used
+/// instead of `Host`, which a proxy may rewrite.
 pub(super) fn check_change(headers: &HeaderMap, own: Option<&str>) -> Result<(), Denial> {
     check_login(headers)?;
     let Some(origin) = headers.get(ORIGIN).filter(|_| !headers.contains_key(FETCH_SITE)) else {
@@ -55,8 +55,8 @@ pub(super) fn check_change(headers: &HeaderMap, own: Option<&str>) -> Result<(),
 pub(super) struct Page {
     /// Such as `https://example.com`.
     pub(super) origin: Option<String>,
-    /// That of the cookie. Without it the browser takes the folder of the request's URL, which is
-    /// right under every sub-path.
+    /// The cookie path. Browsers default to the directory of the request URL, which is correct
+    /// under any sub-path.
     path: Option<String>,
     same_site: &'static str,
 }
@@ -78,12 +78,12 @@ impl Page {
         Self { origin: Some(origin), path: Some(format!("{path}v1")), same_site: "Strict" }
     }
 
-    /// Lets the cookie come along when another site sends the browser back.
+    /// Allows the cookie on a redirect back from another site.
     pub(super) fn after_detour(self) -> Self {
         Self { same_site: "Lax", ..self }
     }
 
-    /// The headers that set a cookie for so many seconds; 0 removes it.
+    /// Headers that set a cookie for `seconds`; 0 removes it.
     pub(super) fn set(&self, name: &str, value: &str, seconds: i64) -> HeaderMap {
         let is_secure = self.origin.as_ref().is_some_and(|origin| origin.starts_with("https:"));
         let cookie = format!(

@@ -1,4 +1,4 @@
-//! Limits failed logins by address and by name. Each broker counts its own.
+//! Per-broker rate limits on failed logins, by address and by name.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
@@ -12,14 +12,14 @@ use crate::caller::Denial;
 use broker_services::network::network_of;
 use broker_services::rate_limit::RateLimit;
 
-/// The time in which the allowances below grow again.
+/// Refill period of the limits below.
 const PERIOD: Duration = Duration::from_mins(10);
 const OF_NAME_MAX: u32 = 10;
 const OF_PARTY_MAX: u32 = 30;
-/// Of all parties behind one proxy, or of one that pretends to be a proxy.
+/// Shared by all callers behind one proxy, real or claimed.
 const OF_ADDRESS_MAX: u32 = 300;
 
-/// Who tries to log in. People behind a proxy share its address, so its word tells them apart.
+/// The source of a login. Callers behind a proxy are distinguished by forwarded address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Party {
     address: Option<IpAddr>,
@@ -37,7 +37,7 @@ impl Party {
 
 pub(super) struct Failures {
     started: Instant,
-    /// Names are kept as numbers, since a stranger chooses their length.
+    /// Names are stored as hashes, because their length is untrusted.
     names: RandomState,
     limits: Mutex<Limits>,
 }
@@ -60,7 +60,7 @@ impl Default for Failures {
 }
 
 impl Failures {
-    /// Counts an attempt as failed before it is checked, so that many at once don't pass the limit.
+    /// Counts an attempt as failed in advance, so concurrent attempts cannot exceed the limit.
     pub(super) fn count(&self, party: Party, name: Option<&str>) -> Result<(), Denial> {
         let (name, now) = (name.map(|name| self.names.hash_one(name)), self.started.elapsed());
         let mut limits = lock(&self.limits);
@@ -78,7 +78,7 @@ impl Failures {
         Ok(())
     }
 
-    /// Takes back the count of an attempt that has not failed.
+    /// Refunds an attempt that did not fail.
     pub(super) fn take_back(&self, party: Party, name: Option<&str>) {
         let mut limits = lock(&self.limits);
         name.into_iter().for_each(|name| limits.by_name.take_back(&self.names.hash_one(name)));

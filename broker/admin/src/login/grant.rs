@@ -1,4 +1,4 @@
-//! What a link or a session stands on, and whether that still holds. Pure.
+//! Grants: the credential behind a login link or session, and its revalidation. Pure.
 
 use broker_admin_api::AdminRole;
 use broker_policy::Policy;
@@ -8,10 +8,10 @@ use super::account::{ACCOUNT_PREFIX, Account};
 use crate::caller::{Caller, Claim, Denial, TOKEN_PREFIX, bound};
 use crate::token::Token;
 
-/// Longest life of a session.
+/// Maximum session lifetime.
 pub(super) const SESSION_SECONDS: i64 = 8 * 3_600;
 
-/// The first proof of a caller. A stamp changes with the secret or the setting behind it.
+/// The original authentication method. A stamp changes with its secret or settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Source {
@@ -23,13 +23,13 @@ pub(crate) enum Source {
     Provider(String),
 }
 
-/// What links and sessions inherit from the caller that makes them.
+/// The properties that links and sessions inherit from their creator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Basis {
     pub(crate) source: Source,
-    /// The first second in which it no longer holds, Unix seconds.
+    /// Expiry (exclusive), in Unix seconds.
     pub(crate) ends_at: i64,
-    /// The login that it comes from. A logout ends all grants with this identifier.
+    /// The originating session. A logout revokes all grants with this ID.
     pub(crate) session: Option<String>,
 }
 
@@ -39,7 +39,7 @@ impl Basis {
     }
 }
 
-/// A caller as a link or a cookie remembers it.
+/// A caller's identity as stored in a link or cookie.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Grant {
     pub(super) name: String,
@@ -52,14 +52,14 @@ impl Grant {
         Self { name: caller.name.clone(), role: caller.role, basis: caller.basis.clone() }
     }
 
-    /// The grant of a session that begins at `now`. One that comes from a session stays part of it.
+    /// Starts a session at `now`. A grant derived from a session stays in that session.
     pub(super) fn in_session(mut self, id: String, now: i64) -> Self {
         self.basis.ends_at = self.basis.ends_at.min(now.saturating_add(SESSION_SECONDS));
         self.basis.session.get_or_insert(id);
         self
     }
 
-    /// Its claim at `now`. `provider` is the stamp of today's `[console.oidc]`.
+    /// Revalidates the grant at `now`. `provider` is the stamp of the current `[console.oidc]`.
     pub(super) fn claim(self, policy: &Policy, provider: Option<&str>, now: i64) -> Claim {
         let role = match self.role_of_source(policy, provider) {
             _ if now >= self.basis.ends_at => Err(Denial::SessionEnded),

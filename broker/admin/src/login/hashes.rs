@@ -1,5 +1,5 @@
-//! Computes the slow hashes of accounts, one at a time and off the serving thread. Logins of devices
-//! have other threads, so neither can hold up the other.
+//! Hashes account passwords serially, off the serving thread. MQTT logins use separate threads, so
+//! neither can block the other.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use crate::refusal::Refusal;
 
-/// Hashes that wait for their turn. A further one is refused.
+/// Maximum number of queued hash operations.
 const WAITING_MAX: usize = 16;
 
 pub(super) struct Hashes {
@@ -35,7 +35,7 @@ impl Hashes {
         self.run(create).await?.map_err(|error| Refusal::new(Reason::Internal, error.to_string()))
     }
 
-    /// Takes as long without a hash, so that the time doesn't tell which accounts exist.
+    /// Takes equally long without a hash, so timing does not reveal which accounts exist.
     pub(super) async fn verify(
         &self,
         hash: Option<PasswordHash>,
@@ -50,9 +50,9 @@ impl Hashes {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let busy = |_| Refusal::new(Reason::Overloaded, "too many passwords wait: try again");
+        let busy = |_| Refusal::new(Reason::Overloaded, "password queue is full: try again");
         let _place = self.places.try_acquire().map_err(busy)?;
-        // The work keeps the turn, also if its caller hangs up.
+        // The task holds the permit even if the caller disconnects.
         let turn = Arc::clone(&self.turn).acquire_owned().await;
         Ok(spawn_blocking(move || (work(), turn).0).await?)
     }

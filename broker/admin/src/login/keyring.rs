@@ -1,7 +1,7 @@
-//! The keys that sign cookies, and the sessions that have logged out. Pure.
+//! Cookie signing keys and the list of logged-out sessions. Pure.
 //!
-//! The keys are random, live in the brokers' memory alone, and expire. The cluster's secret is no such
-//! key: it never changes and is in every data folder, so an old copy could sign for ever.
+//! Keys are random, held only in memory, and expire. The cluster secret is unsuitable: it never
+//! changes and is in every data directory, so an old copy could sign cookies indefinitely.
 
 use std::collections::BTreeMap;
 
@@ -13,16 +13,16 @@ use serde::{Deserialize, Serialize};
 use super::fingerprint;
 use super::grant::SESSION_SECONDS;
 
-/// Most keys. A cluster usually has two. A further one replaces the one that ends first.
+/// Key limit; a cluster usually has two. When full, the first key to expire is evicted.
 const KEYS_MAX: usize = 64;
-/// Most sessions that have logged out before their end. A further one is not remembered.
+/// Maximum number of unexpired logged-out sessions. Further logouts are not recorded.
 const ENDED_MAX: usize = 2_000;
 
 /// It has no `Debug`, because it holds secrets.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Keyring {
     keys: BTreeMap<String, Key>,
-    /// When each would have ended anyway, Unix seconds.
+    /// The original expiry of each logged-out session, in Unix seconds.
     ended: BTreeMap<String, i64>,
 }
 
@@ -39,7 +39,7 @@ impl Key {
     }
 }
 
-/// Why a cookie's content is not given.
+/// The reason a cookie fails verification.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Unopened {
     /// Another broker may have its key.
@@ -55,7 +55,7 @@ impl Keyring {
         self.merge(Self { keys: [(id, key)].into(), ended: BTreeMap::new() }, now);
     }
 
-    /// Takes in what another broker knows, and forgets what is over.
+    /// Merges another broker's keyring and drops expired entries.
     pub(super) fn merge(&mut self, other: Self, now: i64) {
         self.keys.extend(other.keys);
         self.keys.retain(|_, key| now < key.ends_at);
@@ -72,7 +72,7 @@ impl Keyring {
         }
     }
 
-    /// Ends a session early; `false` if there is no room to remember that.
+    /// Revokes a session; `false` if the list is full.
     pub(super) fn end(&mut self, session: &str, ends_at: i64, now: i64) -> bool {
         let ended = [(session.to_owned(), ends_at)].into();
         self.merge(Self { keys: BTreeMap::new(), ended }, now);
@@ -91,7 +91,7 @@ impl Keyring {
         Some(format!("{signed}.{signature}"))
     }
 
-    /// The content of a signed text.
+    /// Verifies a signed text and returns its content.
     pub(super) fn open(&self, text: &str, now: i64) -> Result<Vec<u8>, Unopened> {
         let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| Unopened::Invalid);
         let (signed, signature) = text.rsplit_once('.').ok_or(Unopened::Invalid)?;

@@ -1,4 +1,4 @@
-//! One-time links. A link stays in the memory of the broker that made it, so only that one gives it out.
+//! One-time login links. Each is held in memory by its issuing broker, which alone redeems it.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -21,11 +21,11 @@ use crate::refusal::Refusal;
 use crate::route::{Answer, Call, Route, post};
 
 const LINK_SECONDS: i64 = 15 * 60;
-/// Unused links of one caller. A further one replaces its oldest.
+/// Maximum unused links per caller. A new link evicts the oldest.
 const LINKS_OF_CALLER_MAX: usize = 32;
-/// Unused links of all callers. A further one is refused.
+/// Maximum unused links in total. Further requests are rejected.
 const LINKS_MAX: usize = 1_024;
-/// Links that the peers are asked for at the same time. Further ones wait.
+/// Maximum concurrent link lookups on peers. Others wait.
 const SEARCHES_MAX: usize = 4;
 
 pub(super) struct Links {
@@ -50,7 +50,7 @@ struct Link {
 }
 
 impl Unused {
-    /// `false` if there is no room.
+    /// Returns `false` if the limit is reached.
     fn add(&mut self, link: Link, now: i64) -> bool {
         self.0.retain(|link| now < link.expires_at);
         let is_own = |other: &Link| other.grant.name == link.grant.name;
@@ -70,7 +70,7 @@ impl Unused {
     }
 }
 
-/// Asks for the link with this fingerprint, and uses it up.
+/// Peer query that redeems the link with this fingerprint.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Redeem(String);
 
@@ -89,7 +89,7 @@ impl Question for Redeem {
     }
 }
 
-/// Uses up a link, wherever it was made.
+/// Redeems a link issued by any broker.
 pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<Claim, Refusal> {
     let question = Redeem(fingerprint(secret));
     let mut grant = question.here(context);
@@ -102,13 +102,13 @@ pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<Claim
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    vec![post(Viewer, path::LOGIN_LINKS, create, "Makes a one-time link in the caller's name.")]
+    vec![post(Viewer, path::LOGIN_LINKS, create, "Creates a one-time login link for the caller.")]
 }
 
 async fn create(Call(context, caller, body): Call<LinkRequest, Caller>) -> Answer<LoginLink> {
     let (desk, now, role) = (&context.desk, now(), body.role.unwrap_or(caller.role));
     if role > caller.role {
-        return Err(super::invalid(format!("role: give at most your own, {}", caller.role)));
+        return Err(super::invalid(format!("role: must not exceed your own, {}", caller.role)));
     }
     let (secret, expires_at) = (random()?, caller.basis.ends_at.min(now + LINK_SECONDS));
     let grant = Grant { role, ..Grant::of(&caller) };
@@ -124,8 +124,7 @@ async fn create(Call(context, caller, body): Call<LinkRequest, Caller>) -> Answe
     Ok(Json(LoginLink { url, ..link }))
 }
 
-/// Where people open the console, as far as the broker knows. A member of a cluster that listens on
-/// all addresses doesn't know.
+/// The console's base URL. Unknown for a cluster member that listens on all addresses.
 fn base_url(console: &Console, address: Option<SocketAddr>, is_alone: bool) -> Option<String> {
     let scheme = if console.tls { "https" } else { "http" };
     console.base_url().or_else(|| match (address?, console.hosts.first()) {

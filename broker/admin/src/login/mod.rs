@@ -1,6 +1,6 @@
-//! Logging in to the console: by a one-time link, a token, a local account or OpenID Connect.
+//! Console login by one-time link, token, local account or OpenID Connect.
 //!
-//! Each way ends in a [`Grant`], which a signed cookie carries. Logins need no quorum.
+//! Each method produces a [`Grant`], stored in a signed cookie. Logins need no quorum.
 
 mod account;
 mod browser;
@@ -40,16 +40,16 @@ pub(super) use browser::is_foreign;
 pub(super) use grant::{Basis, Source};
 pub(super) use session::{catch_up, claim_of_cookie};
 
-/// Longest body with a password or another secret.
+/// Maximum size of a body that contains a password or other secret.
 const BODY_BYTES_MAX: usize = 16 * 1024;
 
-/// What a broker keeps for logins.
+/// A broker's console login state.
 pub(super) struct Desk {
     console: Console,
     is_alone: bool,
-    /// Browsers send a host's cookies to all its ports, so each cluster has a name of its own.
+    /// The cookie name. It differs per cluster, because cookies are not scoped by port.
     cookie: String,
-    /// Where the console listens, once it does.
+    /// The console's address, once bound.
     address: OnceLock<SocketAddr>,
     sessions: session::Sessions,
     links: link::Links,
@@ -82,7 +82,7 @@ impl Desk {
 }
 
 impl AdminContext {
-    /// Tells the port that the console has bound, for the URLs of links.
+    /// Records the console's bound address, for link URLs.
     pub fn console_listens_at(&self, address: SocketAddr) {
         self.desk.address.get_or_init(|| address);
     }
@@ -90,7 +90,7 @@ impl AdminContext {
 
 pub(super) fn routes() -> Vec<Route> {
     let own = vec![
-        get(None, path::LOGIN_METHODS, methods, "The ways to log in, beside links and tokens."),
+        get(None, path::LOGIN_METHODS, methods, "Lists login methods besides links and tokens."),
         post(None, path::LOGIN, log_in, "Logs in, and sets the cookie.")
             .body_bytes_max(BODY_BYTES_MAX),
         post(None, path::LOGOUT, log_out, "Ends the cookie's session."),
@@ -117,7 +117,7 @@ async fn log_in(
     browser::check_login(&headers).map_err(|denial| deny("", denial))?;
     let Json(LoginRequest { link, token, username, password }) = body?;
     let party = Party::of(peer.address, &headers);
-    // Nobody guesses a link or a token. So a right one always passes, and failures lock nobody out.
+    // Links and tokens are unguessable, so valid ones bypass the failure limit.
     let counted = |mut claim: Claim| {
         claim.role =
             claim.role.map_err(|why| context.desk.failures.count(party, None).err().unwrap_or(why));
@@ -131,7 +131,7 @@ async fn log_in(
         (None, None, Some(name), Some(password)) => {
             ("a password", account::claim(&context, party, &name, password).await?)
         }
-        _ => return Err(invalid("give either link, or token, or username and password")),
+        _ => return Err(invalid("specify either link, token, or username and password")),
     };
     let Claim { name, role, basis } = claim;
     let role = role.map_err(|denial| deny(&name, denial))?;
@@ -153,7 +153,6 @@ async fn log_out(
     Ok((cookie, Json(LoggedOut { ended })))
 }
 
-/// Tells the audit of a failed login.
 fn audit_failure(name: &str, address: Option<IpAddr>, target: &str, reason: &str) {
     let (attempt, name) = (Attempt::AdminApi, Some(name));
     refused(Refused { attempt, name, client_id: None, address, target, reason });
@@ -173,7 +172,7 @@ fn now() -> i64 {
 /// 256 random bits, as text for URLs and cookies.
 fn random() -> Result<String, Refusal> {
     let bytes = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
-        .map_err(|_| Refusal::new(Reason::Internal, "the system gave no random bytes"))?;
+        .map_err(|_| Refusal::new(Reason::Internal, "cannot generate random bytes"))?;
     Ok(URL_SAFE_NO_PAD.encode(bytes.expose()))
 }
 

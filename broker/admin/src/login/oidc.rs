@@ -1,5 +1,5 @@
-//! Login at an OpenID Connect provider. The browser keeps the attempt's secret in a cookie, so any
-//! broker can finish what another has begun.
+//! OpenID Connect login. The attempt's secret is stored in a cookie, so any broker can complete a
+//! login that another started.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use crate::guard::Peer;
 use crate::refusal::Refusal;
 use crate::route::{Route, get};
 
-/// Begins the name of a caller whom the provider vouches for.
+/// Name prefix of callers authenticated by the provider.
 const PREFIX: &str = "oidc:";
-/// How long a person may stay at the provider.
+/// Time allowed for logging in at the provider.
 const ATTEMPT_SECONDS: i64 = 600;
 
-/// The query with which a provider sends the browser back.
+/// Query parameters of the provider's redirect.
 #[derive(Default, serde::Deserialize, schemars::JsonSchema)]
 struct Callback {
     #[serde(flatten)]
@@ -45,7 +45,7 @@ pub(super) struct Provider {
     base: String,
     groups: OidcRoles,
     users: OidcRoles,
-    /// Changes with each setting that decides who gets which role.
+    /// Changes with any setting that affects role mapping.
     pub(super) stamp: String,
 }
 
@@ -64,7 +64,7 @@ impl Provider {
         Some(Self { flow: CodeFlow::new(oidc, callback), base, groups, users, stamp })
     }
 
-    /// The highest role that names the user or one of their groups, or why there is none.
+    /// The highest role mapped to the user or their groups, or the reason there is none.
     fn role_of(&self, user: &ConsoleUser) -> Result<AdminRole, String> {
         let Self { users, groups, .. } = self;
         let role = [
@@ -77,7 +77,7 @@ impl Provider {
         role.ok_or_else(|| {
             let name = match user.has_unverified_email {
                 true => "the provider has not verified your email address".to_owned(),
-                false => format!("neither has the user {:?}", user.name),
+                false => format!("neither does the user {:?}", user.name),
             };
             format!(
                 "none of your groups has a role in this console, and {name}: ask an administrator"
@@ -101,7 +101,7 @@ fn attempt_cookie(context: &AdminContext) -> String {
     format!("{}-oidc", context.desk.cookie)
 }
 
-/// None of the three values tells another.
+/// None of the three values can be derived from another.
 fn attempt_of(secret: &str) -> CodeAttempt {
     let [state, nonce, verifier] =
         ["state", "nonce", "verifier"].map(|purpose| fingerprint(&format!("{purpose} {secret}")));
@@ -115,13 +115,8 @@ fn provider(context: &AdminContext) -> Result<&Provider, Refusal> {
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(None, path::OIDC_START, start, "Sends the browser to the OpenID Connect provider."),
-        get(
-            None,
-            path::OIDC_CALLBACK,
-            callback,
-            "Logs in the browser that the provider sends back.",
-        ),
+        get(None, path::OIDC_START, start, "Redirects to the OpenID Connect provider."),
+        get(None, path::OIDC_CALLBACK, callback, "Completes an OpenID Connect login."),
     ]
 }
 
@@ -129,7 +124,7 @@ async fn start(context: AdminContext) -> Result<(HeaderMap, Redirect), Refusal> 
     let (provider, secret) = (provider(&context)?, random()?);
     Ok(match provider.flow.begin(&attempt_of(&secret), now().unsigned_abs()).await {
         Ok(url) => (provider.remember(&context, &secret, ATTEMPT_SECONDS), Redirect::to(&url)),
-        Err(why) => (HeaderMap::new(), provider.back_with(&format!("the provider fails: {why}"))),
+        Err(why) => (HeaderMap::new(), provider.back_with(&format!("provider error: {why}"))),
     })
 }
 
@@ -156,7 +151,7 @@ async fn callback(
 }
 
 struct Failed {
-    /// Empty until the provider has named the person.
+    /// Empty until the provider has identified the user.
     name: String,
     why: String,
 }
@@ -188,7 +183,7 @@ async fn finish(
         person.map_err(|why| failed(format!("the login at the provider failed: {why}")))?;
     let name = format!("{PREFIX}{}", person.name);
     if person.name.is_empty() || !is_common_name(&name) {
-        return Err(failed("the provider gave no usable name; check username_claim"));
+        return Err(failed("the provider returned no valid username; check username_claim"));
     }
     let role = provider.role_of(&person).map_err(|why| Failed { name: name.clone(), why })?;
     let basis = Basis::new(Source::Provider(provider.stamp.clone()), i64::MAX);

@@ -1,4 +1,4 @@
-//! Begins, checks and ends sessions. Brokers tell each other their [`Keyring`] over the peer links.
+//! Console session lifecycle. Brokers exchange their [`Keyring`] over the peer links.
 
 use std::net::IpAddr;
 use std::sync::Mutex;
@@ -19,9 +19,9 @@ use crate::caller::{Caller, Claim, Denial};
 use crate::peers::{Question, everywhere};
 use crate::refusal::Refusal;
 
-/// Least time between two searches for a key, so that made-up cookies can't flood the peers.
+/// Minimum interval between key lookups, so forged cookies cannot flood the peers.
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
-/// So long after its start a broker lets requests with a cookie wait until it has caught up.
+/// For this long after start-up, requests with a cookie wait for the broker to catch up.
 const START_SECONDS: i64 = 10;
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ struct Searches {
 #[derive(Serialize, Deserialize)]
 struct Session {
     grant: Grant,
-    /// That of the page that has logged in.
+    /// The origin of the page that logged in.
     origin: Option<String>,
 }
 
@@ -57,7 +57,7 @@ impl Question for Keyring {
     }
 }
 
-/// Gives all brokers this one's keyring, and takes in theirs. Says whether all have answered.
+/// Exchanges keyrings with all brokers. Returns whether all responded.
 async fn exchange(context: &AdminContext) -> bool {
     let keyring = &context.desk.sessions.keyring;
     let (own, actor) = (lock(keyring).clone(), Actor::new(Via::Broker, ""));
@@ -66,14 +66,14 @@ async fn exchange(context: &AdminContext) -> bool {
     parts.silent.is_empty()
 }
 
-/// Fetches the keyring once the broker serves, so that sessions outlast a rolling restart. Never ends.
+/// Fetches the keyring once serving, so sessions survive a rolling update. Never returns.
 pub(crate) async fn catch_up(context: AdminContext) {
     context.gate.clone().wait_for(true).await;
     exchange(&context).await;
     std::future::pending::<()>().await;
 }
 
-/// Asks the other brokers for their keys. All callers that wait share one search.
+/// Fetches the peers' keys. Concurrent callers share one lookup.
 async fn search(context: &AdminContext) {
     let wanted_at = Instant::now();
     let mut searches = context.desk.sessions.searches.lock().await;
@@ -88,7 +88,7 @@ async fn search(context: &AdminContext) {
     searches.last_finished = searches.last;
 }
 
-/// The headers that give the caller a session.
+/// Starts a session and returns its cookie headers.
 pub(super) async fn begin(
     context: &AdminContext,
     caller: &Caller,
@@ -104,7 +104,7 @@ pub(super) async fn begin(
         lock(keyring).add(random()?, now);
         exchange(context).await;
     }
-    let value = sign().ok_or_else(|| Refusal::new(Reason::Internal, "no key signs a cookie"))?;
+    let value = sign().ok_or_else(|| Refusal::new(Reason::Internal, "no cookie signing key"))?;
     Ok(page.set(&context.desk.cookie, &value, ends_at - now))
 }
 
@@ -119,7 +119,7 @@ async fn open(context: &AdminContext, cookie: &str) -> Option<Session> {
     serde_json::from_slice(&content.ok()?).ok()
 }
 
-/// What a link or a session is worth now.
+/// Revalidates the grant of a link or session.
 pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> Claim {
     let provider = context.desk.provider.as_ref().map(|provider| provider.stamp.as_str());
     let mut claim = grant.claim(&context.records.current(), provider, now());
@@ -131,15 +131,15 @@ pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> Claim {
     claim
 }
 
-/// A broker that has just started lacks its links and the latest records. It would take a good session for
-/// an ended one, and the page would show the login.
+/// A newly started broker lacks peer links and recent records. It would reject a valid session, and
+/// the console would show the login form.
 async fn wait_for_start(context: &AdminContext) {
     let left = context.started_at.saturating_add(START_SECONDS).saturating_sub(now());
     let left = Duration::from_secs(left.clamp(0, START_SECONDS).unsigned_abs());
     let _ = timeout(left, context.gate.clone().wait_for(true)).await;
 }
 
-/// The claim of a request's cookie; `None` without one. A change must come from the console's page.
+/// Authenticates the request's cookie, if any. Changes must come from the console's origin.
 pub(crate) async fn claim_of_cookie(
     context: &AdminContext,
     headers: &HeaderMap,
@@ -157,7 +157,7 @@ pub(crate) async fn claim_of_cookie(
     Some(claim)
 }
 
-/// Ends the session of a request's cookie. Says whether every broker refuses it from now on.
+/// Revokes the cookie's session. Returns whether every broker now rejects it.
 pub(super) async fn end(
     context: &AdminContext,
     headers: &HeaderMap,

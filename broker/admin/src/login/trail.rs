@@ -1,4 +1,4 @@
-//! Keeps viewers from pushing other people's entries out of the audit trail, which is bounded.
+//! Rate-limits viewers' audit entries, so they cannot evict others from the bounded trail.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -11,11 +11,11 @@ use crate::caller::Caller;
 use broker_services::audit::{acted, log_unnumbered};
 use broker_services::rate_limit::RateLimit;
 
-/// Entries of one name and one [`Deed`] at once, and in each period.
+/// Burst size and entries per period, for each name and [`Deed`].
 const ENTRIES_MAX: u32 = 30;
 const PERIOD: Duration = Duration::from_hours(5);
 
-/// What a viewer can put into the trail.
+/// The audited actions that a viewer can perform.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) enum Deed {
     /// A login, a link or a logout.
@@ -23,7 +23,7 @@ pub(super) enum Deed {
     NewPassword,
 }
 
-/// The share of the trail that each name has left on this broker.
+/// The remaining audit quota of each name on this broker.
 pub(super) struct Shares {
     started: Instant,
     limit: Mutex<RateLimit<(Deed, String)>>,
@@ -47,7 +47,7 @@ impl Shares {
         is_left
     }
 
-    /// Audits a login, a link or a logout. Beyond a viewer's share, only the log gets it.
+    /// Audits a login, link or logout. Beyond a viewer's quota, it is only logged.
     pub(super) fn audit(&self, caller: &Caller, deed: String) {
         let note = Note::action(caller.actor(), deed);
         match caller.role > AdminRole::Viewer || self.take(Deed::Session, &caller.name) {

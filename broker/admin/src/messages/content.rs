@@ -1,4 +1,4 @@
-//! Messages and topics, between the API's types and the broker's. Pure.
+//! Converts messages and topics between API types and broker types. Pure.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,9 +10,9 @@ use broker_core::types::{Millis, QoS};
 
 use super::{Refusal, invalid};
 
-/// Most bytes of a payload in an answer.
+/// Maximum payload size in a response.
 const PAYLOAD_BYTES_MAX: usize = 1 << 20;
-/// Most User Properties in an answer.
+/// Maximum number of User Properties in a response.
 const PROPERTIES_MAX: usize = 1_000;
 
 pub(crate) fn summary(message: &Message) -> MessageSummary {
@@ -59,7 +59,7 @@ pub(super) fn payload(base64: &str) -> Result<Vec<u8>, Refusal> {
 }
 
 pub(super) fn qos(number: u8) -> Result<QoS, Refusal> {
-    QoS::from_u8(number).ok_or_else(|| invalid(format!("qos {number}: give 0, 1 or 2")))
+    QoS::from_u8(number).ok_or_else(|| invalid(format!("qos {number}: must be 0, 1 or 2")))
 }
 
 pub(super) fn check_topic(field: &str, topic: Option<&str>) -> Result<(), Refusal> {
@@ -72,7 +72,7 @@ pub(crate) fn check_filter(filter: Option<&str>) -> Result<(), Refusal> {
     problem.map_or(Ok(()), |problem| Err(invalid(format!("the filter is invalid: {problem}"))))
 }
 
-/// Whether one of the texts contains what is searched for.
+/// Whether any of the texts contains the search term.
 pub(super) fn is_found(search: Option<&str>, texts: &[&str]) -> bool {
     search.is_none_or(|part| texts.iter().any(|text| text.contains(part)))
 }

@@ -1,4 +1,4 @@
-//! Delayed messages: those of the replicated state, and those in each worker's memory.
+//! Routes for delayed messages, both replicated and in worker memory.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Row for DelayedSummary {
     }
 }
 
-/// Fills a page from one place that holds messages.
+/// Fills a page from one message store.
 struct Search {
     query: DelayedQuery,
     broker: Option<String>,
@@ -123,7 +123,7 @@ fn worker_of<'a>(context: &'a AdminContext, id: &DelayedId) -> Option<&'a Worker
     context.workers.get(id.worker).filter(|_| id.broker.as_deref() == Some(context.links.name()))
 }
 
-/// The answer of the broker that holds a message in memory; `None` if the cluster has no such broker.
+/// Queries the broker that holds an in-memory message; `None` if there is no such broker.
 async fn ask_holder<T, Q: Question<Part = Option<T>>>(
     context: &AdminContext,
     actor: &Actor,
@@ -132,7 +132,8 @@ async fn ask_holder<T, Q: Question<Part = Option<T>>>(
 ) -> Result<Option<T>, Refusal> {
     let mut parts = everywhere(context, actor, question).await?;
     if let Some(silent) = parts.silent.iter().find(|silent| silent.broker == broker) {
-        let message = format!("the broker {broker} holds the message, and {}", silent.reason);
+        let message =
+            format!("the message is stored on the broker {broker}, but {}", silent.reason);
         return Err(Refusal::new(Reason::Unavailable, message));
     }
     Ok(parts.given.remove(broker).flatten())
@@ -169,7 +170,7 @@ pub(super) async fn read(
     Ok(Json(found))
 }
 
-/// The message of the replicated state. Its lock is taken while an entry is applied.
+/// Reads the message from the replicated state, which is locked while an entry is applied.
 async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Message>>, Refusal> {
     let (store, key) = (context.meta.state(), key_of(id));
     Ok(spawn_blocking(move || store.delayed_message(key)).await?)

@@ -1,4 +1,4 @@
-//! Explains the way of a message that is not sent.
+//! Explains how a message would be routed, without publishing it.
 
 use std::sync::Arc;
 
@@ -28,11 +28,11 @@ use crate::route::{Answer, Call};
 use crate::rule_trial::in_turn;
 use crate::workers::{any_worker, command, inspect};
 
-/// Stands for a payload that is not given. An empty one would remove the retained message.
+/// Placeholder for an omitted payload. An empty one would delete the retained message.
 const SOME_PAYLOAD: [u8; 1] = [0];
 
-const REFUSED_BY_STREAM: &str = "a stream has no room, so the publisher is refused; only connected \
-                                 clients without a durable session may still get the message";
+const REFUSED_BY_STREAM: &str = "a stream is full, so the publish is rejected; only connected \
+    clients without a durable session may still receive the message";
 
 /// The name of the listener that a client is connected to.
 #[derive(Serialize, Deserialize)]
@@ -125,7 +125,7 @@ pub(super) async fn explain(
     Ok(Json(Gathered { answer: way, silent }))
 }
 
-/// Adds the verdict of the topic's schemas to the way. Returns the message that goes on.
+/// Adds the schema validation result to the route. Returns the message to forward.
 async fn at_gate(
     context: &AdminContext,
     request: &WayRequest,
@@ -143,7 +143,7 @@ async fn at_gate(
         };
         if !has_payload {
             return (
-                Some("a schema checks this topic: give a payload to try it".into()),
+                Some("a schema validates this topic: enter a payload to test it".into()),
                 Some(message),
             );
         }
@@ -153,7 +153,7 @@ async fn at_gate(
             None | Some((_, Verdict::Pass)) => (Some("it passes".to_owned()), Some(message)),
             Some((words, Verdict::Changed(made))) => (Some(words), Some(made)),
             Some((words, Verdict::Refuse)) => (Some(words), None),
-            Some((words, Verdict::Disconnect)) => (Some(words + "; the connection ends"), None),
+            Some((words, Verdict::Disconnect)) => (Some(words + "; the connection closes"), None),
         }
     });
     let (words, message) = judged.await?;
@@ -162,7 +162,7 @@ async fn at_gate(
     Ok(message)
 }
 
-/// Adds what the hooks `publish` do to the way. Returns the message that goes on.
+/// Adds the `publish` hook results to the route. Returns the message to forward.
 async fn at_extensions(
     context: &AdminContext,
     request: &WayRequest,
@@ -183,7 +183,7 @@ async fn at_extensions(
     message
 }
 
-/// The number and the name of the publisher's listener.
+/// The index and name of the publisher's listener.
 pub(crate) async fn listener(
     context: &AdminContext,
     actor: &Actor,
@@ -208,7 +208,7 @@ pub(crate) async fn listener(
     Ok((number, names.get(usize::from(number)).cloned()))
 }
 
-/// The way up to the end of admission. `refusal` says why the client can't connect.
+/// The route up to admission. `refusal` is the reason the client cannot connect.
 fn admitted(request: &WayRequest, admission: &Admission, refusal: Option<String>) -> MessageWay {
     let Admission { topic, right, delay_seconds, obstacle, .. } = admission;
     let refusal = refusal.map(|reason| format!("the client can't connect: {reason}"));
@@ -245,6 +245,6 @@ fn lost(way: &MessageWay) -> Option<&'static str> {
         || matches!(way.retained, Some(WayRetained::Stored | WayRetained::Removed));
     (!is_used).then(|| match way.counts == WayCounts::default() && way.integrations.is_empty() {
         true => "no subscription, rule or bridge matches the topic",
-        false => "filters match the topic, but none of their receivers takes the message",
+        false => "filters match the topic, but none of their receivers accepts the message",
     })
 }

@@ -1,4 +1,4 @@
-//! Lists shared groups, with their members from all brokers and from the replicated state.
+//! Lists shared subscription groups, with members from all brokers and the replicated state.
 
 use std::cmp::Reverse;
 
@@ -19,7 +19,7 @@ use crate::peers::{Question, everywhere};
 use crate::route::{Answer, Call};
 use crate::workers::scan;
 
-/// Most members that a group names, and most bytes of their names.
+/// Limits on the members listed per group, and on the size of their names.
 const MEMBERS_MAX: usize = 100;
 const MEMBER_BYTES_MAX: usize = 256 << 10;
 
@@ -31,7 +31,7 @@ impl Row for SharedGroup {
     }
 
     fn bytes(&self) -> usize {
-        // A member's other fields weigh as well, since a page may have very many members.
+        // Count the other fields too, because a page may have very many members.
         let member = |one: &SharedGroupMember| text_bytes(&one.subscriber) + 32;
         self.filter.len() + self.name.len() + self.members.iter().map(member).sum::<usize>()
     }

@@ -1,7 +1,6 @@
-//! Retained and delayed messages, Subscriptions and shared groups; publishing, and the way of a
-//! message.
+//! Routes for retained and delayed messages, subscriptions, publishing and route explanation.
 //!
-//! The broker that is called reads the replicated state. Every broker reads its workers, in steps.
+//! The called broker reads the replicated state. Every broker scans its workers in batches.
 
 pub(super) mod content;
 mod delayed;
@@ -32,17 +31,17 @@ use super::route::{Route, post};
 pub(super) fn routes() -> Vec<Route> {
     use subscriptions::{delete, list};
     vec![
-        post(Viewer, path::RETAINED_LIST, retained::list, "A page of the retained messages."),
-        post(Operator, path::RETAINED_READ, retained::read, "A retained message in full."),
+        post(Viewer, path::RETAINED_LIST, retained::list, "Lists retained messages."),
+        post(Operator, path::RETAINED_READ, retained::read, "Returns a retained message."),
         post(Operator, path::RETAINED_DELETE, retained::delete, "Deletes a retained message."),
-        post(Viewer, path::DELAYED_LIST, delayed::list, "A page of the delayed messages."),
-        post(Operator, path::DELAYED_READ, delayed::read, "A delayed message in full."),
+        post(Viewer, path::DELAYED_LIST, delayed::list, "Lists delayed messages."),
+        post(Operator, path::DELAYED_READ, delayed::read, "Returns a delayed message."),
         post(Operator, path::DELAYED_DELETE, delayed::delete, "Deletes a delayed message."),
-        post(Viewer, path::SUBSCRIPTIONS_LIST, list, "A page of all subscriptions."),
-        post(Operator, path::SUBSCRIPTIONS_DELETE, delete, "Ends a subscription."),
-        post(Viewer, path::GROUPS_LIST, groups::list, "A page of the shared groups."),
+        post(Viewer, path::SUBSCRIPTIONS_LIST, list, "Lists subscriptions."),
+        post(Operator, path::SUBSCRIPTIONS_DELETE, delete, "Deletes a subscription."),
+        post(Viewer, path::GROUPS_LIST, groups::list, "Lists shared subscription groups."),
         post(Operator, path::MESSAGES_PUBLISH, publish::publish, "Publishes a message."),
-        post(Viewer, path::MESSAGES_EXPLAIN, explain::explain, "What would become of a message."),
+        post(Viewer, path::MESSAGES_EXPLAIN, explain::explain, "Explains a message's route."),
     ]
 }
 
@@ -59,7 +58,7 @@ pub(super) fn questions() -> Vec<Served> {
     ]
 }
 
-/// Checks that the cluster can remove one thing from the replicated state.
+/// Checks that the feature level supports individual deletions from the replicated state.
 fn check_removals(context: &AdminContext) -> Result<(), Refusal> {
     if context.meta.state().has_feature(Feature::SingleRemovals) {
         return Ok(());
@@ -81,7 +80,7 @@ pub(super) async fn commit(
     Ok(proposed.outcomes == [OperationOutcome::Done])
 }
 
-/// A change is noted before its commit, since it may take effect although the answer is lost.
+/// Changes are audited before the commit, which may succeed even if the response is lost.
 pub(super) fn audit(actor: &Actor, detail: String) {
     broker_services::audit::acted(Note::action(actor.clone(), detail));
 }

@@ -1,25 +1,24 @@
-//! The first rows of a list, in bounded memory. Rows may come in any order, and from other pages.
-//! Pure.
+//! Collects the first rows of a list in bounded memory, from unordered rows or other pages. Pure.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use broker_admin_api::Listing;
 
-/// Most bytes of text in a page of several rows. JSON may make six of each.
+/// Maximum text size of a multi-row page. JSON escaping may expand it sixfold.
 const TEXT_BYTES_MAX: usize = 512 << 10;
 
 /// An entry of a list.
 pub(super) trait Row: Sized {
-    /// Its place in the order.
+    /// The sort key.
     type Key: Ord + Clone;
 
     fn key(&self) -> Self::Key;
 
-    /// The bytes of its texts.
+    /// The total size of the row's strings.
     fn bytes(&self) -> usize;
 
-    /// Takes in a row with the same key.
+    /// Merges a row with the same key.
     fn absorb(&mut self, _other: Self) {}
 }
 
@@ -27,7 +26,7 @@ pub(super) struct Page<T: Row> {
     limit: usize,
     rows: BTreeMap<T::Key, T>,
     bytes: usize,
-    /// Rows behind this key were left out. So the page ends here, or it would have a gap.
+    /// Rows after this key were dropped, so the page must end here to avoid a gap.
     end: Option<T::Key>,
 }
 
@@ -48,7 +47,7 @@ impl<T: Row> Page<T> {
         page.finish()
     }
 
-    /// The last key that is still wanted, once a row was left out.
+    /// The highest key still accepted, once a row has been dropped.
     pub(super) const fn end(&self) -> Option<&T::Key> {
         self.end.as_ref()
     }

@@ -1,4 +1,4 @@
-//! Publishes an operator's message through the log, as a rule does.
+//! Publishes a message from the admin API through the Raft log, as rules do.
 
 use axum::Json;
 use broker_admin_api::{PublishAnswer, PublishRequest, Reason};
@@ -21,7 +21,7 @@ pub(super) async fn publish(
     Call(context, actor, request): Call<PublishRequest>,
 ) -> Answer<PublishAnswer> {
     let message = admit(&context, request).await?;
-    // Rules may use a reserve of the disk, because they drain their queues.
+    // Rules may use the reserved disk space, because they drain their queues.
     if context.meta.state().is_disk_low() {
         return Err(refusal(FeedError::DiskFull));
     }
@@ -39,8 +39,8 @@ pub(super) async fn publish(
             Err(invalid(format!("the message is refused by the {}", reason.reveal())))
         }
         [Accepted::Full] => {
-            let warning = "the retained messages are at their limit, or the queues of all durable \
-                           sessions that want the message are full";
+            let warning = "the retained message limit is reached, or the queues of all matching \
+                durable sessions are full";
             Ok(Json(PublishAnswer { warning: Some(warning.to_owned()) }))
         }
         _ => Err(Refusal::new(Reason::PayloadTooLarge, "the message is too large: send less")),
@@ -52,7 +52,7 @@ async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Messag
     check_topic("response topic", request.response_topic.as_deref())?;
     let texts = request.user_properties.iter().flat_map(|pair| [&pair.name, &pair.value]);
     if texts.chain(&request.content_type).any(|text| text.contains('\0')) {
-        return Err(invalid("a property must not hold NUL"));
+        return Err(invalid("a property must not contain NUL"));
     }
     let admitted = command(any_worker(context)?, move |engine, now, _| {
         let pairs = request.user_properties.iter().map(|pair| (&*pair.name, &*pair.value));

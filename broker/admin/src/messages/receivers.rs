@@ -1,4 +1,4 @@
-//! Collects who would get a message, from all workers and from the replicated state.
+//! Finds a message's receivers on all workers and in the replicated state.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -33,11 +33,11 @@ pub(super) struct Receivers {
     pub(super) limit: usize,
 }
 
-/// The receivers in one or more places.
+/// The receivers found in one or more session stores.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Found {
     sessions: Listing<WayReceiver>,
-    /// A group's outcome is known only when all places have answered, so it is not counted yet.
+    /// Not counted yet: a group's outcome is known only after all stores have responded.
     groups: Listing<WayReceiver>,
     counts: WayCounts,
 }
@@ -57,7 +57,7 @@ impl Row for WayReceiver {
         self.filter.len() + self.why.len() + names.sum::<usize>()
     }
 
-    /// A group keeps the members among which the choice is made, with the best outcome of them.
+    /// A group keeps its eligible members and their best outcome.
     fn absorb(&mut self, other: Self) {
         match standing(&other).cmp(&standing(self)) {
             Ordering::Greater => *self = other,
@@ -73,8 +73,8 @@ impl Row for WayReceiver {
     }
 }
 
-/// A member is chosen only if no other stands higher. An engine keeps to connected members even if
-/// they have no room, while the replicated state passes over them.
+/// Only the highest-ranked members are eligible. An engine prefers connected members even if their
+/// queues are full, whereas the replicated state skips them.
 fn standing(member: &WayReceiver) -> u8 {
     match member.outcome {
         WayOutcome::Denied => 0,
@@ -137,7 +137,7 @@ impl Search {
 }
 
 impl Receivers {
-    /// Groups and sessions of the whole cluster, and the counts of all of them.
+    /// Finds and counts matching groups and sessions across the cluster.
     pub(super) async fn find(
         self,
         context: &AdminContext,
@@ -160,9 +160,9 @@ impl Receivers {
         for group in &mut items {
             count(&mut counts, group.outcome);
             group.why = match (group.outcome >= WayOutcome::Queued, group.candidates) {
-                (false, _) => format!("no member gets it: {}", group.why),
+                (false, _) => format!("no member receives it: {}", group.why),
                 (true, 1) => format!("this member is the only choice: {}", group.why),
-                (true, count) => format!("one of {count} members gets it: {}", group.why),
+                (true, count) => format!("one of {count} members receives it: {}", group.why),
             };
         }
         items.retain(|group| {

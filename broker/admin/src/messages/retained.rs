@@ -1,4 +1,4 @@
-//! Retained messages. Every broker has all of them.
+//! Routes for retained messages, which are replicated to every broker.
 
 use axum::Json;
 use broker_admin_api::{

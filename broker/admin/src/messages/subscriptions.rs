@@ -1,4 +1,4 @@
-//! Lists and ends Subscriptions.
+//! Routes that list and delete subscriptions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::peers::{Question, everywhere};
 use crate::route::{Answer, Call};
 use crate::workers::{command, scan};
 
-/// The pause between two looks at whether an engine's proposal is applied, and their number.
+/// Interval and number of polls for an engine's proposal to be applied.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 const LOOKS_MAX: usize = 400;
 
@@ -145,7 +145,7 @@ pub(super) async fn list(
     Ok(Json(parts.joined(|parts| Page::merged(limit, parts.into_values().chain([durable])))))
 }
 
-/// Ends the Subscription of a session that an engine serves.
+/// Peer query that deletes a subscription of a session held by an engine.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Delete(SubscriptionKey);
 
@@ -168,8 +168,8 @@ impl Question for Delete {
     }
 }
 
-/// The engine of a connected client ends the Subscription itself: its router has a copy, and it alone
-/// knows which messages of a group are sent already.
+/// For a connected client, the engine deletes the subscription: its router has a copy, and only it
+/// tracks which group messages were already sent.
 pub(super) async fn delete(
     Call(context, actor, key): Call<SubscriptionKey>,
 ) -> Answer<EntryDeleted> {
@@ -195,7 +195,7 @@ pub(super) async fn delete(
             (_, Some(silent)) if !deleted => {
                 let (broker, reason) = (&silent.broker, &silent.reason);
                 return unavailable(format!(
-                    "the broker {broker} may have the client, and {reason}"
+                    "the client may be on the broker {broker}, but {reason}"
                 ));
             }
             (Some(true), _) => {

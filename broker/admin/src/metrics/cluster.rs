@@ -1,4 +1,4 @@
-//! Numbers of consensus, the peer links, the write-ahead log and the policy.
+//! Metrics for Raft, peer links, the write-ahead log and the policy.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -27,7 +27,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "raft_role",
-            "1 for this node's part in the meta group.",
+            "1 for this node's current Raft role.",
             "role",
             &[
                 ("leader", is(MetaRole::Leader)),
@@ -39,31 +39,31 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "raft_members",
-            "Members of the meta group.",
+            "Members of the Raft group.",
             "part",
             &[("voter", voters), ("learner", meta.members.len() as u64 - voters)],
         )?;
-        page.single(Kind::Gauge, "raft_term", "Current term of the meta group.", meta.term)?;
+        page.single(Kind::Gauge, "raft_term", "Current Raft term.", meta.term)?;
         let index = |index: Option<u64>| index.unwrap_or(0);
         let last = index(meta.last_log_index);
         page.single(
             Kind::Gauge,
             "raft_last_log_index",
-            "Last entry of the meta group's log here.",
+            "Index of the last local Raft log entry.",
             last,
         )?;
         let applied = index(meta.last_applied_index);
-        page.single(Kind::Gauge, "raft_applied_index", "Last entry applied here.", applied)?;
-        let help = "1 while this node hears a leader that a quorum follows.";
+        page.single(Kind::Gauge, "raft_applied_index", "Last applied Raft index.", applied)?;
+        let help = "1 while this node is in contact with a leader that has a quorum.";
         page.single(Kind::Gauge, "raft_hears_leader", help, u64::from(meta.hears_leader))?;
         let has_leader = u64::from(meta.leader.is_some());
         page.single(Kind::Gauge, "raft_has_leader", "1 while a leader is known.", has_leader)
     }
 
     fn turns(&self, page: &mut Page) -> Written {
-        let help = "How long the cluster thread ran without letting a heartbeat through.";
+        let help = "Duration of cluster thread iterations, which delay heartbeats.";
         page.seconds("cluster_turn_seconds", help, &self.parts.turns.wall.read())?;
-        let help = "The thread's own CPU time in those turns.";
+        let help = "CPU time of cluster thread iterations.";
         page.seconds("cluster_turn_cpu_seconds", help, &self.parts.turns.cpu.read())
     }
 
@@ -79,7 +79,7 @@ impl Metrics {
         page.single(
             Kind::Gauge,
             "peer_discovery_problems",
-            "Names of peers that do not resolve, or a watch for them that broke.",
+            "Unresolvable peer names and failed discovery watches.",
             links.discovery_problems,
         )?;
         let dropped = links.frames_dropped;
@@ -93,10 +93,10 @@ impl Metrics {
         page.single(
             Kind::Counter,
             "peer_links_overloaded_total",
-            "Links closed to a slow peer.",
+            "Links closed due to a slow peer.",
             overloaded,
         )?;
-        let help = "Links to other brokers that have ended.";
+        let help = "Peer links that have closed.";
         page.single(Kind::Counter, "peer_links_closed_total", help, links.links_closed)?;
         let refused: Vec<_> = RefusalKind::ALL
             .into_iter()
@@ -106,12 +106,12 @@ impl Metrics {
         page.family(
             Kind::Counter,
             "peer_refusals_total",
-            "Peers that were refused, or refused this broker, each try counted.",
+            "Peer connection attempts rejected by either side.",
             "reason",
             &refused,
         )?;
         let level = u64::from(*self.parts.meta.feature_level().borrow());
-        page.single(Kind::Gauge, "feature_level", "What the cluster's brokers write.", level)
+        page.single(Kind::Gauge, "feature_level", "The cluster's feature level.", level)
     }
 
     fn log(&self, page: &mut Page) -> Written {
@@ -126,51 +126,51 @@ impl Metrics {
         page.single(
             Kind::Counter,
             "log_records_total",
-            "Records written to it.",
+            "Write-ahead log records written.",
             read(&log.records),
         )?;
-        page.single(Kind::Counter, "log_bytes_total", "Bytes written to it.", read(&log.bytes))?;
-        let help = "How long a batch of it took to be written and synced.";
+        page.single(Kind::Counter, "log_bytes_total", "WAL bytes written.", read(&log.bytes))?;
+        let help = "Time to write and sync a write-ahead log batch.";
         page.seconds("log_sync_seconds", help, &log.sync.read())
     }
 
     fn proposals(&self, page: &mut Page) -> Written {
         let stats = self.parts.meta.proposal_stats();
-        let help = "From a proposal of this broker until it was committed and applied.";
+        let help = "Time to commit and apply a Raft proposal from this broker.";
         page.seconds("proposal_seconds", help, &stats.committed.read())?;
         page.family(
             Kind::Counter,
             "proposals_failed_total",
-            "Proposals of this broker that were not known to be committed.",
+            "Raft proposals from this broker whose commit was not confirmed.",
             "reason",
             &stats.failed(),
         )
     }
 
-    /// The sums over all brokers that are heard: any one of them tells of the whole cluster.
+    /// Totals over all reachable brokers, so any broker reports on the whole cluster.
     pub(super) fn cluster_totals(&self, page: &mut Page) -> Written {
         let all = self.parts.totals.cluster();
         let members = self.parts.meta.status().members.len() as u64;
         page.family(
             Kind::Gauge,
             "cluster_nodes",
-            "Brokers of the cluster.",
+            "Brokers in the cluster.",
             "state",
             &[("member", members), ("heard", all.nodes)],
         )?;
         let clients = all.sum.clients_connected;
-        page.single(Kind::Gauge, "cluster_clients_connected", "Clients of all brokers.", clients)?;
+        page.single(Kind::Gauge, "cluster_clients_connected", "Clients on all brokers.", clients)?;
         let away = self.parts.meta.state().totals().away;
         page.single(
             Kind::Gauge,
             "cluster_sessions",
-            "Sessions of all brokers, those whose clients are away included.",
+            "Sessions on all brokers, including offline sessions.",
             all.sum.sessions + away.sessions,
         )?;
         page.single(
             Kind::Gauge,
             "cluster_subscriptions",
-            "Subscriptions of all brokers.",
+            "Subscriptions on all brokers.",
             all.sum.subscriptions + away.subscriptions,
         )
     }
@@ -180,7 +180,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "kept_wills",
-            "Wills that the cluster keeps for sessions in a broker's memory.",
+            "Replicated wills of in-memory sessions.",
             "unit",
             &[("messages", wills), ("bytes", bytes)],
         )
@@ -191,33 +191,33 @@ impl Metrics {
         page.single(
             Kind::Gauge,
             "durable_sessions",
-            "Sessions that the cluster keeps, those of connected clients included.",
+            "Durable sessions, online and offline.",
             totals.sessions,
         )?;
         page.family(
             Kind::Gauge,
             "durable_queued",
-            "What waits in them, or is sent and not acknowledged.",
+            "Queued and unacknowledged messages of durable sessions.",
             "unit",
             &[("messages", totals.messages), ("bytes", totals.bytes)],
         )?;
         page.family(
             Kind::Gauge,
             "durable_delayed",
-            "What is kept of $delayed topics, of QoS 1 and 2.",
+            "Replicated $delayed messages (QoS 1 and 2).",
             "unit",
             &[("messages", totals.delayed_messages), ("bytes", totals.delayed_bytes)],
         )?;
         page.single(
             Kind::Counter,
             "durable_operations_total",
-            "Operations on them that were applied here.",
+            "Durable session operations applied on this broker.",
             totals.operations,
         )?;
         page.single(
             Kind::Counter,
             "durable_full_total",
-            "Messages that one of them had no room for.",
+            "Messages that did not fit in a durable session's queue.",
             totals.full,
         )
     }
@@ -229,7 +229,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "policy_records",
-            "Records of the policy.",
+            "Policy records.",
             "kind",
             &[
                 ("clients", counts.clients as u64),

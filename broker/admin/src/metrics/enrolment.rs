@@ -1,4 +1,4 @@
-//! The numbers of enrolment. There are none while it is off.
+//! Certificate enrolment metrics, omitted when enrolment is disabled.
 
 use super::page::{Kind, Page, Written};
 use broker_services::enrolment::{Report, report};
@@ -15,12 +15,12 @@ fn numbers(page: &mut Page, report: &Report) -> Written {
         ("limited", report.limited),
         ("unavailable", report.unavailable),
     ];
-    let help = "Requests for a certificate.";
+    let help = "Certificate enrolment requests.";
     page.family(Kind::Counter, "enrolment_requests_total", help, "result", &results)?;
-    let help = "Names and addresses that the limits remember.";
+    let help = "Names and addresses tracked by the rate limiters.";
     page.single(Kind::Gauge, "enrolment_limit_entries", help, report.remembered)?;
-    let help = "End of the enrolment CA, Unix time.";
+    let help = "Expiry of the enrolment CA, Unix time.";
     page.single(Kind::Gauge, "enrolment_ca_not_after_seconds", help, report.ca_not_after)?;
-    let help = "1 while the newest files are not in force.";
+    let help = "1 while the latest enrolment files are not applied.";
     page.single(Kind::Gauge, "enrolment_reload_failed", help, report.reload_error.is_some().into())
 }

@@ -1,4 +1,4 @@
-//! The numbers of extensions.
+//! Extension metrics.
 
 use broker_admin_api::{ExtensionTally, IntegrationState};
 
@@ -15,31 +15,31 @@ impl Metrics {
         let mut family = |kind, name: &str, help: &str, value: fn(&ExtensionTally) -> u64| {
             page.labelled(kind, name, help, LABEL, tallies().map(|(of, it)| ([of], value(it))))
         };
-        let help = "1 while a module of it is loaded.";
+        let help = "1 while the extension has a module loaded.";
         family(Gauge, "extension_loaded", help, |it| (!it.digest.is_empty()).into())?;
-        let help = "1 while it is paused after failures in a row.";
+        let help = "1 while the extension is paused after consecutive failures.";
         family(Gauge, "extension_paused", help, |it| it.is_paused.into())?;
-        family(Counter, "extension_calls_total", "Calls of its hooks.", |it| it.calls)?;
-        family(Counter, "extension_refusals_total", "Calls that refused.", |it| it.refusals)?;
-        family(Counter, "extension_failures_total", "Calls that failed.", |it| it.failures)?;
-        family(Counter, "extension_skipped_total", "Calls that were left out.", |it| it.skipped)?;
-        family(Counter, "extension_fuel_total", "The fuel of all calls.", |it| it.fuel)?;
-        family(Gauge, "extension_store_bytes", "Bytes in its store.", |it| it.store_bytes)?;
-        let help = "Lines of its log that were left out.";
+        family(Counter, "extension_calls_total", "Hook calls.", |it| it.calls)?;
+        family(Counter, "extension_refusals_total", "Hook rejections.", |it| it.refusals)?;
+        family(Counter, "extension_failures_total", "Failed hook calls.", |it| it.failures)?;
+        family(Counter, "extension_skipped_total", "Skipped hook calls.", |it| it.skipped)?;
+        family(Counter, "extension_fuel_total", "Fuel used by calls.", |it| it.fuel)?;
+        family(Gauge, "extension_store_bytes", "Key-value store size.", |it| it.store_bytes)?;
+        let help = "Extension log lines dropped.";
         family(Counter, "extension_log_dropped_total", help, |it| it.log_dropped)?;
-        let help = "0 while it is paused, or its newest version does not load.";
+        let help = "0 while the extension is paused or its latest version fails to load.";
         let up = all.iter().map(|s| ([&*s.name], u64::from(s.state != IntegrationState::Failed)));
         page.labelled(Gauge, "extension_up", help, LABEL, up)?;
-        let help = "Events that wait for it, in the whole cluster.";
+        let help = "Events queued for the extension, cluster-wide.";
         let waiting = all.iter().filter_map(|s| Some(([&*s.name], s.queue?.messages)));
         page.labelled(Gauge, "extension_queued_events", help, LABEL, waiting)?;
-        let help = "The time of all calls, with their waits.";
+        let help = "Total duration of hook calls, including waits.";
         let seconds = tallies().map(|(of, it)| ([of], it.micros as f64 / 1e6));
         page.real(Counter, "extension_call_seconds_total", help, LABEL, seconds)?;
         let own = tallies().flat_map(|(of, it)| {
             it.metrics.iter().map(move |(name, value)| ([of, name.as_str()], *value as f64))
         });
-        let help = "A counter or gauge that the extension keeps.";
+        let help = "A counter or gauge defined by the extension.";
         page.real(Gauge, "extension_value", help, ["extension", "name"], own)
     }
 }

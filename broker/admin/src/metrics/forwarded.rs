@@ -1,4 +1,4 @@
-//! The numbers of rules, sinks and bridges.
+//! Integration metrics: rules, sinks and bridges.
 
 use broker_admin_api::{IntegrationState, IntegrationStatus};
 
@@ -20,39 +20,39 @@ impl Metrics {
                     all.iter().filter_map(|s| Some(([s.kind.as_str(), &s.name], value(s)?)));
                 page.labelled(kind, name, help, ["kind", "name"], values)
             };
-        let help = "0 while it has failed or a target takes no messages.";
+        let help = "0 while the integration has failed or a target accepts no messages.";
         family(Gauge, "integration_up", help, |s| Some(s.problem.is_none().into()))?;
-        family(Gauge, "integration_running", "1 while it runs on this broker.", |s| {
+        family(Gauge, "integration_running", "1 while running on this broker.", |s| {
             Some((s.state == IntegrationState::Running).into())
         })?;
-        let help = "Messages that a rule read, or a bridge got from the far side.";
+        let help = "Messages read by a rule, or received by a bridge from the remote broker.";
         family(Counter, "integration_received_total", help, |s| Some(s.counts.received))?;
-        let help = "Messages for which a rule's SQL gave a row.";
+        let help = "Messages for which a rule's SQL produced a row.";
         family(Counter, "integration_matched_total", help, |s| Some(s.counts.matched))?;
-        let help = "Messages or rows that the targets took.";
+        let help = "Messages or rows accepted by the targets.";
         family(Counter, "integration_delivered_total", help, |s| Some(s.counts.delivered))?;
-        let help = "Dead letters, or rows that a sink refused.";
+        let help = "Dead letters, or rows rejected by a sink.";
         family(Counter, "integration_failed_total", help, |s| Some(s.counts.failed))?;
-        let help = "Messages that a bridge left out, such as echoes and expired ones.";
+        let help = "Messages skipped by a bridge, such as echoes and expired messages.";
         family(Counter, "integration_skipped_total", help, |s| Some(s.counts.skipped))?;
-        let help = "Failed attempts that were repeated.";
+        let help = "Failed attempts that were retried.";
         family(Counter, "integration_retries_total", help, |s| Some(s.counts.retries))?;
-        let help = "The queue, in the whole cluster.";
+        let help = "Queue size, cluster-wide.";
         family(Gauge, "integration_queue_messages", help, |s| Some(s.queue?.messages))?;
         family(Gauge, "integration_queue_bytes", help, |s| Some(s.queue?.bytes))?;
-        let help = "The queue's limit.";
+        let help = "Queue size limit.";
         family(Gauge, "integration_queue_messages_max", help, |s| Some(s.queue?.messages_max))?;
         family(Gauge, "integration_queue_bytes_max", help, |s| Some(s.queue?.bytes_max))?;
-        family(Gauge, "integration_queue_oldest_age_seconds", "The longest wait.", |s| {
+        family(Gauge, "integration_queue_oldest_age_seconds", "Oldest message age.", |s| {
             Some(seconds_since(s.queue?.oldest_at))
         })?;
-        let help = "Messages of its stream that a rule has not yet looked at.";
+        let help = "Stream messages that a rule has not yet processed.";
         family(Gauge, "integration_stream_lag_messages", help, |s| Some(s.backlog.as_ref()?.lag))?;
-        let help = "Messages that the full queue dropped, in the whole cluster.";
+        let help = "Messages dropped because the queue was full, cluster-wide.";
         family(Counter, "integration_dropped_total", help, |s| Some(s.queue?.dropped))?;
-        let help = "Kept dead letters, in the whole cluster.";
+        let help = "Stored dead letters, cluster-wide.";
         family(Gauge, "integration_dead_letters", help, |s| Some(s.dead_letters?.messages))?;
-        let help = "Dead letters that their full queue dropped, in the whole cluster.";
+        let help = "Dead letters dropped because their queue was full, cluster-wide.";
         family(Counter, "integration_dead_letters_dropped_total", help, |s| {
             Some(s.dead_letters?.dropped)
         })

@@ -1,4 +1,4 @@
-//! The numbers of publishing by HTTP. There are none without such a listener.
+//! HTTP publishing metrics, omitted without an HTTP publishing listener.
 
 use broker_process::sync::lock;
 
@@ -12,12 +12,12 @@ impl Metrics {
         }
         let requests = lock(&self.parts.http.requests).clone();
         let requests: Vec<_> = requests.iter().map(|(it, count)| (it.as_str(), *count)).collect();
-        let help = "Answered requests of HTTP listeners.";
+        let help = "Requests handled by HTTP listeners.";
         page.family(Kind::Counter, "http_requests_total", help, "status", &requests)?;
-        let help = "Messages in those requests.";
+        let help = "Messages in HTTP publish requests.";
         let messages = Vec::from_iter(lock(&self.parts.http.messages).clone());
         page.family(Kind::Counter, "http_messages_total", help, "result", &messages)?;
         let keys = self.parts.meta.state().totals().idempotency_keys;
-        page.single(Kind::Gauge, "idempotency_keys", "Keys that the cluster remembers.", keys)
+        page.single(Kind::Gauge, "idempotency_keys", "Stored idempotency keys.", keys)
     }
 }

@@ -1,4 +1,4 @@
-//! Numbers of the hub: claims, interest, forwarding between brokers.
+//! Hub metrics: client ID claims, subscription interest and forwarding between brokers.
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
@@ -11,21 +11,21 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "claims",
-            "Client Identifiers.",
+            "Client ID ownership claims.",
             "state",
             &[("known", hub.claims_known), ("arbitrated", hub.claims_arbitrated)],
         )?;
         page.family(
             Kind::Counter,
             "claims_refused_total",
-            "Connections refused by the arbiter.",
+            "Connections rejected by the client ID arbiter.",
             "reason",
             &[("unavailable", hub.claims_unavailable), ("superseded", hub.claims_superseded)],
         )?;
         page.family(
             Kind::Gauge,
             "interest_filters",
-            "Topic Filters known.",
+            "Advertised topic filters.",
             "of",
             &[("own", hub.local_filters), ("peers", hub.peer_filters)],
         )?;
@@ -33,7 +33,7 @@ impl Metrics {
         page.single(
             Kind::Counter,
             "interest_given_up_total",
-            "Times a silent peer was given up.",
+            "Timeouts waiting for an unresponsive peer.",
             given_up,
         )?;
         handovers(page, &hub)?;
@@ -41,7 +41,7 @@ impl Metrics {
         page.single(
             Kind::Counter,
             "peer_frames_malformed_total",
-            "Frames of peers not read.",
+            "Malformed frames from peers.",
             malformed,
         )?;
         let waiting = hub.messages_waiting;
@@ -49,14 +49,14 @@ impl Metrics {
         page.family(
             Kind::Counter,
             "forward_bytes_total",
-            "Bytes of messages between brokers.",
+            "Message bytes forwarded between brokers.",
             "direction",
             &[("sent", hub.forwarded_bytes), ("received", hub.received_bytes)],
         )?;
         page.family(
             Kind::Counter,
             "forward_batches_dropped_total",
-            "Batches between brokers lost.",
+            "Batches dropped between brokers.",
             "reason",
             &[
                 ("no_link", hub.dropped_no_link),
@@ -68,7 +68,7 @@ impl Metrics {
 
     fn draining(&self, page: &mut Page) -> Written {
         let is_draining = u64::from(self.parts.hub.drain().borrow().is_some());
-        let help = "1 while this broker moves its clients away.";
+        let help = "1 while this broker is draining.";
         page.single(Kind::Gauge, "draining", help, is_draining)
     }
 }
@@ -77,13 +77,13 @@ fn handovers(page: &mut Page, hub: &HubReading) -> Written {
     page.single(
         Kind::Counter,
         "handover_messages_dropped_total",
-        "Messages that sessions were too large to take along.",
+        "Messages dropped in the handover of oversized sessions.",
         hub.dropped_in_handover,
     )?;
     page.single(
         Kind::Counter,
         "handovers_incomplete_total",
-        "Sessions that moved and may have lost messages published meanwhile.",
+        "Session handovers that may have lost concurrent messages.",
         hub.handovers_incomplete,
     )
 }

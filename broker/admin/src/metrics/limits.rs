@@ -1,4 +1,4 @@
-//! Numbers of limits and of the memory budget.
+//! Metrics for limits and the memory budget.
 
 use broker_core::engine::Limits;
 
@@ -12,19 +12,19 @@ impl Metrics {
         let sum = |get: fn(&WorkerReading) -> u64| readings.iter().map(get).sum::<u64>();
         let mut limits =
             readings.iter().fold(Limits::default(), |sum, one| sum + one.engine.limits);
-        // The same time, where it was over before there was a connection for the engine.
+        // The same timeout, expiring before the connection reached the engine.
         limits.connect_timeout += sum(|r| r.handshakes_timed_out);
         page.family(
             Kind::Counter,
             "limits_applied_total",
-            "Times that a limit refused something or granted less than was asked for.",
+            "Times that a limit rejected or reduced a request.",
             "limit",
             &applied(&self.parts.admission.read(), &limits, sum(|r| r.origins_refused)),
         )?;
         page.family(
             Kind::Counter,
             "publishers_held_back_total",
-            "Times that a client was not read for a while.",
+            "Times that reading from a client was paused.",
             "reason",
             &[
                 ("quota", sum(|r| r.engine.quota_pauses)),
@@ -44,7 +44,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "memory_bytes",
-            "Memory of the process.",
+            "Process memory.",
             "of",
             &[
                 ("budget", memory.budget),
@@ -59,17 +59,16 @@ impl Metrics {
         page.single(
             Kind::Gauge,
             "retained_messages",
-            "Retained messages of the cluster.",
+            "Retained messages in the cluster.",
             retained.messages,
         )?;
-        let help =
-            "How scarce memory is: 0 not, 1 the heaviest publishers wait, 2 nobody comes in.";
+        let help = "Memory pressure: 0 none, 1 heaviest publishers paused, 2 new clients refused.";
         page.single(Kind::Gauge, "memory_pressure", help, memory.pressure)?;
-        let help = "Times that the scarcity of memory has changed.";
+        let help = "Changes of the memory pressure level.";
         page.single(Kind::Counter, "memory_pressure_changes_total", help, memory.changes)?;
-        let help = "Files and sockets that the process may have open; 0 without limit.";
+        let help = "Open file limit of the process; 0 if unlimited.";
         page.single(Kind::Gauge, "open_files_max", help, memory.open_files)?;
-        let help = "Folders in the data directory with what was damaged and set aside.";
+        let help = "Directories of quarantined damaged data in the data directory.";
         page.single(Kind::Gauge, "damaged_set_aside", help, memory.damaged_set_aside)
     }
 }

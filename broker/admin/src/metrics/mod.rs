@@ -1,8 +1,8 @@
-//! `/metrics`: read at each scrape from what the threads publish anyway, so that a scrape costs and
-//! nothing else does.
+//! The `/metrics` endpoint. It reads counters that the threads already publish, so only scrapes
+//! have a cost.
 //!
-//! Names begin with `mqtt_broker_`; units are base units. Labels are bounded: never a client, a user
-//! or a topic.
+//! Names begin with `mqtt_broker_` and use base units. Label cardinality is bounded: never a
+//! client, user or topic.
 
 mod cluster;
 mod enrolment;
@@ -27,20 +27,20 @@ use page::{Kind, Page, Written};
 
 pub(crate) use workers::DROPS;
 
-/// The broker's numbers.
+/// The broker's metrics collector.
 pub(crate) struct Metrics {
     parts: AdminParts,
     sampler: Mutex<queues::Sampler>,
 }
 
 impl Metrics {
-    /// Numbers of these parts.
+    /// Creates a collector for these components.
     #[must_use]
     pub(crate) fn new(parts: AdminParts) -> Self {
         Self { parts, sampler: Mutex::default() }
     }
 
-    /// All of them in Prometheus' text format; a comment that says why where that can't be.
+    /// Renders all metrics in Prometheus text format, or a comment with the error.
     #[must_use]
     pub(crate) fn text(&self) -> String {
         let written = self.write().and_then(|page| page.text());
@@ -74,7 +74,7 @@ impl Metrics {
 
     fn build(&self, page: &mut Page) -> Written {
         let version = self.parts.version;
-        page.family(Kind::Gauge, "build_info", "The running binary.", "version", &[(version, 1)])
+        page.family(Kind::Gauge, "build_info", "Build information.", "version", &[(version, 1)])
     }
 
     fn certificates(&self, page: &mut Page) -> Written {
@@ -85,7 +85,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "certificate_not_after_seconds",
-            "End of validity, Unix time.",
+            "Certificate expiry, Unix time.",
             "certificate",
             &[("server", end(status.server.as_ref())), ("peer", end(status.peer.as_ref()))],
         )?;
@@ -93,18 +93,18 @@ impl Metrics {
         page.single(
             Kind::Gauge,
             "revoked_certificates",
-            "Entries of the cluster's list.",
+            "Entries in the cluster's revocation list.",
             revoked,
         )?;
         let files = self.parts.tls.file_ends();
         let files: Vec<_> = files.iter().map(|(file, end)| (file.as_str(), *end)).collect();
-        let help = "The earliest end of validity in a certificate file, Unix time.";
+        let help = "Earliest expiry in a certificate file, Unix time.";
         page.family(Kind::Gauge, "certificate_file_not_after_seconds", help, "file", &files)?;
         let failed = u64::from(status.last_reload_error.is_some());
         page.single(
             Kind::Gauge,
             "tls_reload_failed",
-            "1 while the newest files are not in force.",
+            "1 while the latest TLS files are not applied.",
             failed,
         )
     }

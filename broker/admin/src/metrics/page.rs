@@ -1,4 +1,4 @@
-//! What one scrape writes.
+//! Builds the Prometheus text response for one scrape.
 
 use std::collections::HashMap;
 
@@ -8,13 +8,12 @@ use prometheus::{CounterVec, GaugeVec, IntCounter, IntGauge, Opts, Registry, Tex
 
 use broker_process::latency::{BOUNDS_MICROS, LatencyCounts};
 
-/// What every name begins with.
 const PREFIX: &str = "mqtt_broker_";
 
-/// What became of writing a family.
+/// The result of writing a metric family.
 pub(super) type Written = Result<(), prometheus::Error>;
 
-/// How a number behaves.
+/// The metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Only grows while the process runs.
@@ -34,7 +33,7 @@ impl Page {
         Self { registry: Registry::new() }
     }
 
-    /// One number without labels.
+    /// Adds a metric without labels.
     pub(super) fn single(&mut self, kind: Kind, name: &str, help: &str, value: u64) -> Written {
         let name = format!("{PREFIX}{name}");
         match kind {
@@ -51,7 +50,7 @@ impl Page {
         }
     }
 
-    /// One number for each value of a label.
+    /// Adds a metric family with one label.
     pub(super) fn family(
         &mut self,
         kind: Kind,
@@ -64,7 +63,7 @@ impl Page {
         self.labelled(kind, name, help, [label], values)
     }
 
-    /// One number for each combination of values of several labels.
+    /// Adds a metric family with several labels.
     pub(super) fn labelled<'a, const N: usize>(
         &mut self,
         kind: Kind,
@@ -76,7 +75,7 @@ impl Page {
         self.real(kind, name, help, labels, values.map(|(at, number)| (at, signed(number) as f64)))
     }
 
-    /// The same for numbers with a fraction, or for gauges below zero.
+    /// Adds a metric family with fractional or negative values.
     pub(super) fn real<'a, const N: usize>(
         &mut self,
         kind: Kind,
@@ -104,7 +103,7 @@ impl Page {
         }
     }
 
-    /// How long something takes, in seconds.
+    /// Adds a duration histogram, in seconds.
     pub(super) fn seconds(&mut self, name: &str, help: &str, read: &LatencyCounts) -> Written {
         let name = format!("{PREFIX}{name}");
         let desc = Desc::new(name, help.to_owned(), Vec::new(), HashMap::new())?;
@@ -121,7 +120,7 @@ impl Page {
     }
 }
 
-/// Times that were counted elsewhere, as a histogram.
+/// Exposes pre-aggregated durations as a histogram.
 struct Times {
     desc: Desc,
     read: LatencyCounts,

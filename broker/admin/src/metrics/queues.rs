@@ -1,4 +1,4 @@
-//! The age of durable queues.
+//! Metric for the age of durable session queues.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use broker_process::sync::lock;
 use super::Metrics;
 use super::page::{Kind, Page, Written};
 
-/// The least time between two samples. A sample reads every session, so frequent scrapes share one.
+/// Minimum sampling interval. A sample reads every session, so frequent scrapes share one.
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 
 /// The samples of earlier scrapes.
@@ -42,7 +42,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "durable_queue_age_seconds",
-            "The oldest message of a durable session has waited at least this long.",
+            "Lower bound on the age of the oldest message queued for a durable session.",
             "client",
             &[("connected", connected.as_secs()), ("away", away.as_secs())],
         )

@@ -1,4 +1,4 @@
-//! Revocation lists of other CAs, and OCSP.
+//! Metrics for external CRLs and OCSP.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +18,16 @@ impl Metrics {
             let values = groups.iter().map(|(labels, checks)| (*labels, value(checks)));
             page.labelled(Kind::Gauge, name, help, ["check", "scope"], values)
         };
-        gauge("revocation_check_stale", "1 while it is out of date or missing.", |checks| {
+        gauge("revocation_check_stale", "1 while the data is stale or missing.", |checks| {
             checks.iter().any(|check| check.stale.is_some()).into()
         })?;
         gauge("revocation_check_failing", "1 after a failed refresh.", |checks| {
             checks.iter().any(|check| check.failure.is_some()).into()
         })?;
-        gauge("revocation_check_revoked", "Certificates that it names as revoked.", |checks| {
+        gauge("revocation_check_revoked", "Certificates reported as revoked.", |checks| {
             checks.iter().map(|check| check.revoked).sum()
         })?;
-        gauge("revocation_check_next_update_seconds", "Its end, Unix time.", |checks| {
+        gauge("revocation_check_next_update_seconds", "Expiry, Unix time.", |checks| {
             let first = checks.iter().filter_map(|check| check.next_update).min();
             first.and_then(|end| u64::try_from(end).ok()).unwrap_or(0)
         })?;
@@ -44,14 +44,14 @@ impl Metrics {
                 ([&**scope, "failed"], counts.failed),
             ]
         });
-        let help = "Questions about clients' certificates.";
+        let help = "OCSP requests for client certificates.";
         page.labelled(Kind::Counter, "ocsp_questions_total", help, ["scope", "result"], answers)?;
         let values = all.iter().map(|(scope, counts)| ([&**scope], counts.entries));
-        page.labelled(Kind::Gauge, "ocsp_entries", "Certificates watched.", ["scope"], values)?;
+        page.labelled(Kind::Gauge, "ocsp_entries", "Certificates tracked.", ["scope"], values)?;
         let values = all.iter().map(|(scope, counts)| ([&**scope], counts.waiting));
-        page.labelled(Kind::Gauge, "ocsp_waiting", "Questions that are due.", ["scope"], values)?;
+        page.labelled(Kind::Gauge, "ocsp_waiting", "Pending OCSP requests.", ["scope"], values)?;
         let values = all.iter().map(|(scope, counts)| ([&**scope], counts.evicted));
-        let help = "Certificates that a full cache has forgotten.";
+        let help = "Certificates evicted from the full OCSP cache.";
         page.labelled(Kind::Counter, "ocsp_evicted_total", help, ["scope"], values)
     }
 }

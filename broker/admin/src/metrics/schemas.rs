@@ -1,4 +1,4 @@
-//! The numbers of schemas.
+//! Schema validation metrics.
 
 use broker_admin_api::IntegrationStatus;
 
@@ -14,13 +14,13 @@ impl Metrics {
                 let values = all.iter().filter_map(|s| Some(([s.name.as_str()], value(s)?)));
                 page.labelled(kind, name, help, ["schema"], values)
             };
-        let help = "0 while this broker can't compile its record.";
+        let help = "0 while this broker cannot compile the schema.";
         family(Gauge, "schema_up", help, |s| Some(s.problem.is_none().into()))?;
-        let help = "Messages that passed.";
+        let help = "Messages that passed validation.";
         family(Counter, "schema_passed_total", help, |s| Some(s.schema.as_ref()?.passed))?;
-        let help = "Messages and connections that failed.";
+        let help = "Messages and connections that failed validation.";
         family(Counter, "schema_failed_total", help, |s| Some(s.schema.as_ref()?.failed))?;
-        let help = "Flagged messages that are kept, in the whole cluster.";
+        let help = "Stored flagged messages, cluster-wide.";
         family(Gauge, "schema_flagged_messages", help, |s| Some(s.queue?.messages))?;
         let versions = all.iter().flat_map(|status| {
             let versions = status.schema.iter().flat_map(|tally| &tally.versions);
@@ -28,7 +28,7 @@ impl Metrics {
         });
         let versions: Vec<_> = versions.collect();
         let values = versions.iter().map(|(name, number, passed)| ([*name, number], *passed));
-        let help = "Messages that passed by a version.";
+        let help = "Valid messages by schema version.";
         page.labelled(Counter, "schema_version_passed_total", help, ["schema", "version"], values)
     }
 }

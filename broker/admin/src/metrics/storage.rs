@@ -1,4 +1,4 @@
-//! Numbers of what lies on the disk beside the log: queued messages, and what room there is.
+//! Metrics for segment files and free disk space.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,45 +13,45 @@ impl Metrics {
         page.single(
             Kind::Gauge,
             "durable_cache_bytes",
-            "What queued messages of durable sessions take of memory.",
+            "Memory used by queued messages of durable sessions.",
             read(&spill.cached_bytes),
         )?;
         page.single(
             Kind::Counter,
             "durable_spilled_bytes_total",
-            "Bytes of them written to segment files, compaction included.",
+            "Message bytes written to segment files, including compaction.",
             read(&spill.spilled_bytes),
         )?;
         page.single(
             Kind::Gauge,
             "durable_spill_segments",
-            "Files that hold such messages.",
+            "Number of segment files.",
             read(&spill.segments),
         )?;
         page.single(
             Kind::Gauge,
             "durable_spill_bytes",
-            "Bytes of those files.",
+            "Total size of segment files.",
             read(&spill.disk_bytes),
         )?;
         page.single(
             Kind::Counter,
             "durable_spill_failures_total",
-            "Writes of such files that failed; the messages stay in memory.",
+            "Failed segment file writes; the messages stay in memory.",
             read(&spill.failures),
         )?;
         let is_low = u64::from(*meta.is_disk_low().borrow());
         page.single(
             Kind::Gauge,
             "disk_low",
-            "1 while the disk is so full that no message is taken that has to be kept.",
+            "1 while durable messages are rejected because disk space is low.",
             is_low,
         )?;
         match meta.disk_free_bytes() {
             Some(free) => page.single(
                 Kind::Gauge,
                 "disk_free_bytes",
-                "Room on the disk of the data directory, as of the last look.",
+                "Free space on the data volume at the last check.",
                 free,
             ),
             None => Ok(()),

@@ -1,4 +1,4 @@
-//! The numbers of streams, their groups and their readers.
+//! Metrics for streams, consumer groups and readers.
 
 use broker_admin_api::{StreamGroupStatus, StreamStatus};
 
@@ -16,24 +16,24 @@ impl Metrics {
             return Ok(());
         }
         let up = all.iter().map(|s| ([s.name.as_str()], s.problem.is_none().into()));
-        let help = "0 while its newest definition can't be put into force.";
+        let help = "0 while the stream's latest definition cannot be applied.";
         page.labelled(Gauge, "stream_up", help, ["stream"], up)?;
         let all = Vec::from_iter(all.iter().filter_map(|s| Some((&*s.name, s.stream.as_ref()?))));
         contents(page, &all)?;
         groups(page, &all)?;
         let readings = self.readings();
         let engines = || readings.iter().map(|reading| &reading.engine);
-        let help = "Subscriptions that read a stream here.";
+        let help = "Stream subscriptions on this broker.";
         page.single(Gauge, "stream_readers", help, engines().map(|e| e.stream_readers).sum())?;
         let sent = engines().map(|e| e.stream_messages_sent).sum();
-        page.single(Counter, "stream_messages_sent_total", "Messages that readers got.", sent)?;
+        page.single(Counter, "stream_messages_sent_total", "Messages sent to readers.", sent)?;
         let overtaken = engines().map(|e| e.stream_readers_overtaken).sum();
-        let help = "Times that retention overtook a reader.";
+        let help = "Times that retention removed a reader's unread messages.";
         page.single(Counter, "stream_readers_overtaken_total", help, overtaken)?;
         let state = self.parts.meta.state();
         let help = "Chunks that this broker can't read.";
         page.single(Gauge, "stream_chunks_damaged", help, state.streams().damaged())?;
-        let help = "Damaged chunks that came again from a peer.";
+        let help = "Damaged chunks repaired from a peer.";
         page.single(Counter, "stream_chunks_repaired_total", help, state.streams().repaired())
     }
 }
@@ -43,13 +43,13 @@ fn contents(page: &mut Page, all: &[Named<'_>]) -> Written {
         let values = all.iter().map(|(stream, status)| ([*stream], value(status)));
         page.labelled(kind, name, help, ["stream"], values)
     };
-    family(Gauge, "stream_messages", "What it holds.", |s| s.messages)?;
-    family(Gauge, "stream_bytes", "What it holds.", |s| s.bytes)?;
-    family(Gauge, "stream_bytes_max", "Its limit.", |s| s.bytes_max)?;
-    let help = "How far back it reaches.";
+    family(Gauge, "stream_messages", "Stored messages.", |s| s.messages)?;
+    family(Gauge, "stream_bytes", "Stored bytes.", |s| s.bytes)?;
+    family(Gauge, "stream_bytes_max", "Size limit.", |s| s.bytes_max)?;
+    let help = "Age of the stream's oldest message.";
     family(Gauge, "stream_oldest_age_seconds", help, |s| seconds_since(s.oldest_at))?;
-    family(Counter, "stream_appended_total", "Messages that it took.", |s| s.appended)?;
-    family(Counter, "stream_refused_total", "Messages that found no room.", |s| s.refused)
+    family(Counter, "stream_appended_total", "Messages appended.", |s| s.appended)?;
+    family(Counter, "stream_refused_total", "Messages rejected when full.", |s| s.refused)
 }
 
 fn groups(page: &mut Page, all: &[Named<'_>]) -> Written {
@@ -59,15 +59,15 @@ fn groups(page: &mut Page, all: &[Named<'_>]) -> Written {
         });
         page.labelled(kind, name, help, ["stream", "group"], values)
     };
-    let help = "Messages after its position, and those in flight.";
+    let help = "Messages after the group's position, plus those in flight.";
     family(Gauge, "stream_group_lag_messages", help, |g| g.lag)?;
-    let help = "About the age of its oldest unfinished message.";
+    let help = "Approximate age of the group's oldest unfinished message.";
     family(Gauge, "stream_group_lag_seconds", help, |g| seconds_since(g.oldest_at))?;
-    family(Gauge, "stream_group_members", "Its members.", |g| g.members)?;
-    let help = "Messages that its members have not acknowledged.";
+    family(Gauge, "stream_group_members", "Group members.", |g| g.members)?;
+    let help = "Messages not yet acknowledged by group members.";
     family(Gauge, "stream_group_in_flight_messages", help, |g| g.in_flight)?;
-    let help = "Messages that had their last try.";
+    let help = "Messages that exhausted their delivery attempts.";
     family(Counter, "stream_group_given_up_total", help, |g| g.given_up)?;
-    let help = "Messages that retention removed before it had them.";
+    let help = "Messages removed by retention before the group read them.";
     family(Counter, "stream_group_missed_total", help, |g| g.missed)
 }

@@ -1,4 +1,4 @@
-//! Numbers of the workers and the listeners: traffic, connections, logins.
+//! Worker and listener metrics: traffic, connections and authentication.
 
 use super::Metrics;
 use super::page::{Kind, Page, Written};
@@ -54,7 +54,7 @@ impl Metrics {
         page.family(
             Kind::Counter,
             "other_packets_total",
-            "MQTT packets of other types than PUBLISH.",
+            "MQTT packets other than PUBLISH.",
             "direction",
             &[
                 ("received", sum(|r| r.engine.other_packets_received)),
@@ -86,19 +86,19 @@ impl Metrics {
         page.single(
             Kind::Counter,
             "shared_messages_redispatched_total",
-            "Messages of Shared Subscriptions given to another member as theirs had left.",
+            "Shared subscription messages reassigned after their member left.",
             sum(|r| r.engine.shared_redispatched),
         )?;
         page.single(
             Kind::Counter,
             "subscriptions_denied_total",
-            "Topic Filters that a client had no right to subscribe to.",
+            "Subscriptions denied by access control.",
             sum(|r| r.engine.subscriptions_denied),
         )?;
         page.family(
             Kind::Gauge,
             "delayed",
-            "What is held to be published later.",
+            "Delayed messages awaiting publication.",
             "unit",
             &[
                 ("messages", sum(|r| r.engine.delayed_messages)),
@@ -108,7 +108,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "queued",
-            "What waits in sessions.",
+            "Messages queued in sessions.",
             "unit",
             &[
                 ("messages", sum(|r| r.engine.queued_messages)),
@@ -162,13 +162,13 @@ impl Metrics {
         page.single(
             Kind::Gauge,
             "clients_connected",
-            "Sessions whose clients are connected.",
+            "Connected clients.",
             sum(|r| r.engine.clients_connected),
         )?;
         page.single(
             Kind::Counter,
             "sessions_expired_total",
-            "Sessions that ended as their expiry interval had passed.",
+            "Sessions that expired.",
             sum(|r| r.engine.sessions_expired),
         )?;
         page.family(
@@ -181,7 +181,7 @@ impl Metrics {
         page.family(
             Kind::Counter,
             "tls_handshakes_total",
-            "TLS handshakes of clients.",
+            "Client TLS handshakes.",
             "outcome",
             &[
                 ("succeeded", sum(|r| r.tls_handshakes)),
@@ -193,7 +193,7 @@ impl Metrics {
         page.family(
             Kind::Counter,
             "authentications_total",
-            "Clients by what came of their login.",
+            "Client authentications by result.",
             "outcome",
             &[
                 ("verified", sum(|r| r.passwords_verified)),
@@ -207,7 +207,7 @@ impl Metrics {
         page.family(
             Kind::Gauge,
             "forwards_waiting",
-            "Batches that wait for a queue.",
+            "Batches waiting for queue capacity.",
             "worker",
             &waiting,
         )
@@ -245,7 +245,7 @@ impl Metrics {
             &refused,
         )?;
         let paused: Vec<_> = readings.iter().map(|(name, r)| (*name, r.paused)).collect();
-        let help = "Times that accepting waited for the connection rate.";
+        let help = "Times that the connection rate limit delayed an accept.";
         page.family(Kind::Counter, "listener_paused_total", help, "listener", &paused)
     }
 }

@@ -1,4 +1,4 @@
-//! The whole cluster at a glance, and the operator's diagnosis.
+//! Routes for the cluster health overview and the operator's diagnosis.
 
 use std::sync::Mutex;
 use std::time::Instant;
@@ -23,13 +23,13 @@ use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, status};
 use crate::history::{Row, since_1970};
 
-/// Longest text of a finding. A longer one is cut.
+/// Longer finding texts are truncated.
 const TEXT_BYTES_MAX: usize = 2_000;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Viewer, path::OVERVIEW, overview, "Whether the cluster is well, and what to do first."),
-        post(Administrator, path::DIAGNOSIS, diagnose, "Takes the operator's findings."),
+        get(Viewer, path::OVERVIEW, overview, "Returns cluster health and prioritised problems."),
+        post(Administrator, path::DIAGNOSIS, diagnose, "Stores the operator's findings."),
     ]
 }
 
@@ -48,7 +48,7 @@ struct Report {
     hears_leader: bool,
     numbers: Row,
     has_rates: bool,
-    /// Whether its clients have just lost messages for lack of room.
+    /// Whether a capacity limit recently caused message loss.
     is_losing: bool,
     diagnosis: Option<ReceivedDiagnosis>,
 }
@@ -66,7 +66,7 @@ impl Question for Reports {
         let (mut status, policy) = (status::read(context), context.records.current());
         for bridge in status.integrations.iter_mut().filter(|of| of.kind == IntegrationKind::Bridge)
         {
-            // Nobody expects a suspended bridge to be connected.
+            // A suspended bridge is not expected to be connected.
             let is_suspended =
                 || policy.get(&bridge.name).is_some_and(|BridgeRecord(of)| of.remote.suspended);
             if bridge.connected == Some(false) && is_suspended() {
@@ -143,7 +143,7 @@ fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {
     }
 }
 
-/// A report changes nothing that lasts, and comes every few minutes, so it is not audited.
+/// Not audited: reports arrive every few minutes and change no persistent state.
 async fn diagnose(Call(context, _, body): Call<DiagnosisReport>) -> Answer<ReceivedDiagnosis> {
     let DiagnosisReport { mut findings } = body;
     findings.truncate(DiagnosisReport::FINDINGS_MAX);

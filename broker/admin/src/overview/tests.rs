@@ -84,21 +84,23 @@ fn causes_come_before_their_effects_and_what_does_no_harm_yet_comes_last() {
     status.failing_sources.insert("ldap".to_owned(), "refused".to_owned());
     let titles = [
         "The cluster has no quorum",
-        "Broker b3 does not answer",
-        "Broker b2 does not answer",
-        "The limit of disk space is reached",
-        "The source of identity ldap fails",
+        "Broker b3 is not responding",
+        "Broker b2 is not responding",
+        "The disk space limit has been reached",
+        "Identity provider ldap is failing",
         "Sink db is not connected",
-        "Rule store waits for a target",
-        "Clients lose messages",
-        "The limit of memory is near",
+        "Rule store is waiting for a target",
+        "Clients are losing messages",
+        "The memory limit is almost reached",
     ];
     assert_eq!(judge(&reports, &silent), (Health::Down, titles.map(String::from).into()));
 }
 
 #[test]
 fn a_silent_broker_is_one_problem_and_an_older_one_is_not_called_down() {
-    for (is_down, title) in [(true, "does not answer"), (false, "runs, but does not report")] {
+    for (is_down, title) in
+        [(true, "is not responding"), (false, "is running but reports no status")]
+    {
         let mut reports = cluster(3);
         let silent = [silence(&mut reports, is_down)];
         assert_eq!(
@@ -108,7 +110,7 @@ fn a_silent_broker_is_one_problem_and_an_older_one_is_not_called_down() {
     }
     let mut reports = cluster(3);
     reports[0].status.peers[0].outbound = false;
-    assert_eq!(judge(&reports, &[]).1, ["Links to broker b2 are down or keep closing"]);
+    assert_eq!(judge(&reports, &[]).1, ["Links to broker b2 are down or unstable"]);
 }
 
 #[test]
@@ -124,7 +126,10 @@ fn a_stand_alone_broker_hears_nothing_of_quorums_and_early_of_its_certificate() 
     assert_eq!(ending(3, NOW), ["The server certificate of b1 has expired"]);
     let mut reports = cluster(1);
     (reports[0].hears_leader, reports[0].status.ready) = (false, false);
-    assert_eq!(judge(&reports, &[]), (Health::Down, vec!["Broker b1 takes no clients".to_owned()]));
+    assert_eq!(
+        judge(&reports, &[]),
+        (Health::Down, vec!["Broker b1 is not accepting clients".to_owned()])
+    );
 }
 
 #[test]
@@ -175,7 +180,7 @@ fn an_extension_that_one_broker_has_paused_or_cannot_load_is_a_problem() {
     };
     for (state, is_paused, titles) in [
         ("Failed", true, &["Extension e is paused"][..]),
-        ("Failed", false, &["Extension e can't be loaded"]),
+        ("Failed", false, &["Extension e cannot be loaded"]),
         ("Starting", false, &[]),
     ] {
         let mut reports = cluster(3);
@@ -197,7 +202,7 @@ fn a_stream_is_a_problem_while_it_refuses_or_retention_is_close_behind_a_group()
         reports[0].status.integrations = vec![serde_json::from_value(status).unwrap()];
         judge(&reports, &[]).1.join(", ")
     };
-    let behind = "A group of the stream plant is far behind";
+    let behind = "A consumer group of stream plant is far behind";
     assert_eq!(
         [titles(false, 79, 79), titles(false, 80, 0), titles(false, 1, 80)],
         ["", behind, behind]

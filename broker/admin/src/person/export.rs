@@ -1,4 +1,4 @@
-//! A user's messages, page by page.
+//! Paginated export of a user's messages.
 
 use std::time::Instant;
 
@@ -11,10 +11,10 @@ use broker_records::audit::{Note, cut};
 
 use super::{Answer, Call, checked, search};
 
-/// Bytes of a page with several messages, and of a payload shown as text. JSON may need six times
-/// as many, and callers read 16 MiB.
+/// Size limit for a multi-message page and for a text payload. JSON may expand it sixfold, and
+/// callers read up to 16 MiB.
 const PAGE_BYTES: usize = 1 << 20;
-/// The content of a longer message is left out.
+/// The content of larger messages is omitted.
 const CONTENT_BYTES_MAX: usize = 8 << 20;
 /// Bytes counted for the keys of one message.
 const KEY_BYTES: usize = 100;
@@ -41,7 +41,7 @@ pub(crate) async fn export(
             break;
         }
     }
-    // Every page with content is noted, because a caller may start at any cursor.
+    // Audit every non-empty page, because a caller may start at any cursor.
     let is_first = request.after.is_none() && !request.local_only;
     if !request.without_content && (is_first || !page.messages.is_empty()) {
         broker_services::audit::acted(Note::action(

@@ -1,5 +1,5 @@
-//! Erases a user's data: first its identity, so that it can't make more, and last its name.
-//! Every step may be repeated.
+//! Erases a user's data: first its identity, so it cannot create more, and last its name. Every
+//! step is idempotent.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -43,7 +43,7 @@ pub(crate) async fn forget(Call(context, actor, body): Call<PersonRequest>) -> A
     Ok(Json(Forgotten { next: None }))
 }
 
-/// A record from an object or a file stays: its owner would bring it back.
+/// Records from a resource or file are kept, because their owner would recreate them.
 fn removal(policy: &Policy, name: &str) -> Edit {
     let key = RecordKey::client(name);
     match policy.records().ownership(&key).map(|ownership| ownership.owner) {

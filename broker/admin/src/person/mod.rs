@@ -1,6 +1,6 @@
-//! One user's data: this file describes it, `export` reads its messages, and `forget` erases it.
+//! Personal data routes: describe (here), `export` and erase (`forget`) a user's data.
 //!
-//! Messages are searched in short steps (`search`). `topics` decides which topics are the user's.
+//! `search` scans messages in batches. `topics` determines which topics belong to the user.
 
 mod export;
 mod forget;
@@ -31,14 +31,14 @@ use super::route::{Answer, Call, Route, post};
 use crate::workers::inspect;
 use broker_cluster::records::facts_of;
 
-/// Most sessions of one user. With more, the description is refused.
+/// Maximum sessions per user. With more, the request is rejected.
 const SESSIONS_MAX: usize = 10_000;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Administrator, path::PERSON_DESCRIBE, find, "What this broker keeps of a person."),
-        post(Administrator, path::PERSON_EXPORT, export, "A person's messages."),
-        post(Administrator, path::PERSON_FORGET, forget, "Erases a person's data."),
+        post(Administrator, path::PERSON_DESCRIBE, find, "Describes a user's data on this broker."),
+        post(Administrator, path::PERSON_EXPORT, export, "Exports a user's messages."),
+        post(Administrator, path::PERSON_FORGET, forget, "Erases a user's data."),
     ]
 }
 
@@ -81,8 +81,8 @@ async fn find(Call(context, _, body): Call<PersonRequest>) -> Answer<Person> {
     spawn_blocking(describe).await?
 }
 
-/// Asks the sources, since an absent user's groups are in no cache. Gives the source and the stored
-/// name, and adds nothing about the user to the caches.
+/// Queries the identity providers, because an offline user's groups are not cached. Returns the
+/// provider and stored name, and caches nothing about the user.
 async fn look_up(context: &AdminContext, name: &str) -> (Option<String>, Option<Arc<str>>) {
     let was_cached = !context.logins.cached(name).is_empty();
     let question = Question { username: name.to_owned(), ..Question::default() };
@@ -101,15 +101,19 @@ fn checked(context: &AdminContext, request: PersonRequest) -> Result<Arc<PersonR
     let invalid = |message: String| Refusal::new(Reason::InvalidField, message);
     let name = &request.username;
     if name.is_empty() || name.len() > u16::MAX.into() || name.contains('\0') {
-        return Err(invalid("username: give the name that the user's clients log in with".into()));
+        return Err(invalid(
+            "username: specify the name that the user's clients log in with".into(),
+        ));
     }
     if request.topics.len() > PersonRequest::TOPICS_MAX {
-        return Err(invalid(format!("topics: give at most {}", PersonRequest::TOPICS_MAX)));
+        return Err(invalid(format!("topics: specify at most {}", PersonRequest::TOPICS_MAX)));
     }
     for filter in &request.topics {
         validate_filter(filter).map_err(|error| invalid(format!("{filter:?}: {error}")))?;
         if filter.chars().all(|c| "+#/".contains(c)) {
-            return Err(invalid(format!("{filter:?} matches everybody's topics: name a level")));
+            return Err(invalid(format!(
+                "{filter:?} matches all users' topics: add a literal level"
+            )));
         }
     }
     audited_records(context)?;

@@ -1,4 +1,4 @@
-//! One step of the search for a user's messages.
+//! Incremental search for a user's messages.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use broker_process::blocking::spawn_blocking;
 use super::{AdminContext, Refusal};
 use crate::workers::inspect;
 
-/// A request starts no further step after this time, and answers with a cursor.
+/// After this time a request stops searching and returns a cursor.
 pub(super) const PAGE_TIME: Duration = Duration::from_secs(1);
 
-/// The place where a request starts.
+/// The request's initial cursor.
 pub(super) fn start(request: &PersonRequest) -> PersonCursor {
     request.after.clone().unwrap_or(PersonCursor { step: PersonStep::Memory(0, 0), skip: 0 })
 }

@@ -1,6 +1,6 @@
-//! Derives a user's topics from its rules. Pure.
+//! Derives a user's topics from its ACLs. Pure.
 //!
-//! An erasure can't be undone, so a filter that may be shared is only reported as uncertain.
+//! Erasure is irreversible, so a filter that may be shared is only reported as uncertain.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use broker_policy::record::Substitution;
 use broker_policy::{Acl, ClientIdPattern, Policy, RecordKey, Role};
 use mqtt_protocol::topic::{covers, validate_filter};
 
-/// Most Client Identifiers that `%c` is replaced with.
+/// Maximum number of client IDs substituted for `%c`.
 const CLIENT_IDS_MAX: usize = 64;
 
 type Filters = BTreeSet<String>;
@@ -59,7 +59,7 @@ pub(super) fn of(
     (own, uncertain)
 }
 
-/// The groups and roles that hold the name, by their origins or keys.
+/// The origins or keys of the groups and roles that contain the name.
 pub(super) fn records_naming(policy: &Policy, name: &str) -> BTreeSet<String> {
     let names_it =
         |role: &&Role| role.name == name || role.acls.iter().any(|acl| has_level(&acl.topic, name));
@@ -81,7 +81,7 @@ fn plain(filter: &str) -> &str {
     shared.map_or(filter, |(_, filter)| filter)
 }
 
-/// The rule's filter with the names in it; `None` if a name would add a wildcard or a level.
+/// Expands the ACL's placeholders; `None` if a name would add a wildcard or level.
 fn filled(role: &Role, acl: &Acl, name: &str, client_id: &str) -> Option<String> {
     let levels = plain(&acl.topic).split('/').map(|level| {
         let is_pattern = match role.substitution {

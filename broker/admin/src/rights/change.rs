@@ -1,4 +1,4 @@
-//! From what an administrator wants to an edit of the records, or to the reason why not. Pure.
+//! Validates a requested access control change and converts it to a record edit. Pure.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -21,7 +21,7 @@ pub(super) struct Change {
 }
 
 pub(super) enum Wish {
-    /// With the password that it shall have; `None` keeps the one that it has.
+    /// A user and its new password; `None` keeps the current password.
     User(UserSpec, Option<Option<PasswordHash>>),
     Group(GroupSpec),
     Role(RoleSpec),
@@ -38,7 +38,7 @@ impl Change {
         }
     }
 
-    /// The record as it shall be; `None` for a removal.
+    /// The desired record; `None` for a removal.
     fn record(&self, policy: &Policy) -> Option<Record> {
         Some(match &self.wish {
             Wish::User(user, password) => {
@@ -62,11 +62,11 @@ impl Change {
         match self.version.as_deref().filter(|read| *read != now) {
             None => Ok(()),
             Some("") => {
-                let message = format!("the {} exists: choose another name", named(key));
+                let message = format!("the {} already exists: choose another name", named(key));
                 Err(Refusal::new(Reason::AlreadyExists, message))
             }
             Some(_) => {
-                let message = format!("the {} has changed meanwhile: read it again", named(key));
+                let message = format!("the {} was modified concurrently: reload it", named(key));
                 Err(Refusal::revision_mismatch(message, now))
             }
         }
@@ -74,7 +74,8 @@ impl Change {
 }
 
 impl View {
-    /// The edit of `document` if there is one, and else of the `enforced` records. It keeps the owner.
+    /// Builds an edit of `document`, if any, or else of the `enforced` records. Preserves the
+    /// owner.
     pub(super) fn plan(
         &self,
         change: &Change,
@@ -109,7 +110,7 @@ impl View {
             edit.removals.push(key);
         }
         if owner != Owner::Console {
-            // Tools of dynamic security notice a change by this number.
+            // Dynamic security tools detect changes by this counter.
             let mut state = State::of(target);
             state.change_index = state.change_index.saturating_add(1);
             edit.upserts.push(state.record());
@@ -121,7 +122,7 @@ impl View {
         if let Some(why) = &self.terms.cannot_create {
             return Err(Refusal::new(Reason::Forbidden, why));
         }
-        // A NUL would name a user of another listener, or of a source of identity.
+        // A NUL would address a user of another listener or of an identity provider.
         if key.name().contains(char::is_control) {
             return Err(invalid(format!("the {} has a control character: remove it", named(key))));
         }
@@ -142,7 +143,7 @@ fn check_record(record: &Record, old: Option<&Record>, policy: &Policy) -> Resul
         if let Some(acl) = role.acls.iter().find(|acl| !seen.insert((acl.acl_type, &acl.topic))) {
             let topic = &acl.topic;
             return Err(invalid(format!(
-                "two ACLs have one action and the topic {topic:?}: keep one"
+                "two ACLs have the same action and topic {topic:?}: keep one"
             )));
         }
     }
@@ -151,15 +152,15 @@ fn check_record(record: &Record, old: Option<&Record>, policy: &Policy) -> Resul
         let groups = groups.iter().map(|group| RecordKey::group(&group.name));
         BTreeSet::from_iter(groups.chain(roles.iter().map(|role| RecordKey::role(&role.name))))
     };
-    // A name that the record had before may be of a record that its owner has deleted.
+    // An existing reference may point to a record that its owner has deleted.
     let (new, kept) = (keys(record), old.map(keys).unwrap_or_default());
     match new.difference(&kept).find(|key| policy.records().get(key).is_none()) {
-        Some(key) => Err(invalid(format!("there is no {} to name: create it first", named(key)))),
+        Some(key) => Err(invalid(format!("there is no {}: create it first", named(key)))),
         None => Ok(()),
     }
 }
 
-/// A removed role may have denied something, and its name could later be given to another one.
+/// A removed role may have denied access, and its name could be reused later.
 fn check_unused(key: &RecordKey, policy: &Policy) -> Result<(), Refusal> {
     let (mut users, mut groups) = holders(policy, key);
     let holder = users.next().map(RecordKey::client).or(groups.next().map(RecordKey::group));
@@ -172,5 +173,5 @@ fn check_unused(key: &RecordKey, policy: &Policy) -> Result<(), Refusal> {
         }
         None => return Ok(()),
     };
-    Err(invalid(format!("{holder} still names the {}: change that first", named(key))))
+    Err(invalid(format!("{holder} still references the {}: change that first", named(key))))
 }

@@ -1,4 +1,4 @@
-//! A record as the manifests that would give the same rights. Pure.
+//! Renders a user, group or role as equivalent Kubernetes manifests. Pure.
 
 use broker_control::OPERATOR_PREFIX;
 use broker_policy::{AclType, Client, Digest, Group, Record, RecordKey, Role, realm};
@@ -6,7 +6,7 @@ use broker_policy::{AclType, Client, Digest, Group, Record, RecordKey, Role, rea
 use super::read::holders;
 use super::view::View;
 
-/// The most subjects or rules of an `MqttAcl`, and the most manifests here.
+/// Maximum subjects or rules per `MqttAcl`, and maximum manifests rendered.
 const ITEMS_MAX: usize = 64;
 const TOPICS_IN_RULE_MAX: usize = 32;
 const NAME_CHARACTERS_MAX: usize = 63;
@@ -30,7 +30,7 @@ impl View {
         lines.join("\n") + "\n"
     }
 
-    /// The name of the object that a record comes from, or else one that is made of `name`.
+    /// The name of the record's source resource, or one derived from `name`.
     pub(super) fn object_name(&self, key: &RecordKey, name: &str) -> String {
         let held = self.policy.records().ownership(key).filter(|_| self.cluster.is_some());
         let origin = held.map(|held| held.origin).unwrap_or_default();
@@ -89,14 +89,15 @@ impl View {
         lines.extend((!quotas.is_empty()).then(|| format!("  quotas: {{{quotas}}}")));
         lines.extend(client.disabled.then(|| "  suspended: true".to_owned()));
         let roles: Vec<_> = client.roles.iter().map(|role| &role.name).collect();
-        let advice = || format!("# Its rights are in the manifests of its roles: {}", list(&roles));
+        let advice = || format!("# Its ACLs are in the manifests of its roles: {}", list(&roles));
         lines.extend((!roles.is_empty()).then(advice));
         lines
     }
 
     /// An `MqttAcl` for each role, with priorities that keep their order.
     fn group(&self, group: &Group) -> Vec<String> {
-        let mut lines = vec!["# A group is no object: MqttUsers and MqttAcls name it.".to_owned()];
+        let mut lines =
+            vec!["# A group is not a resource: MqttUsers and MqttAcls reference it.".to_owned()];
         let roles = group.roles.iter().filter_map(|role| self.record(&RecordKey::role(&role.name)));
         let subjects = [self.group_subject(&group.name)];
         for (place, role) in roles.take(ITEMS_MAX).enumerate() {
@@ -117,7 +118,7 @@ impl View {
     fn acl(&self, name: &str, role: &Role, subjects: &[String], priority: usize) -> Vec<String> {
         let mut lines = self.head("MqttAcl", name);
         lines.extend((priority > 0).then(|| format!("  priority: {priority}")));
-        let (shown, advice) = (&subjects[..subjects.len().min(ITEMS_MAX)], " # Name at least one.");
+        let (shown, advice) = (&subjects[..subjects.len().min(ITEMS_MAX)], " # Add at least one.");
         let advice = if shown.is_empty() { advice } else { "" };
         lines.push(format!("  subjects: [{}]{advice}", shown.join(", ")));
         lines.extend(cut(subjects.len(), "subjects"));
@@ -126,14 +127,14 @@ impl View {
         lines.extend(rules.iter().take(ITEMS_MAX).cloned());
         lines.extend(cut(rules.len(), "rules"));
         let advice =
-            "# The role also denies subscriptions with wildcards. An MqttAcl can't say that.";
+            "# The role also denies subscriptions with wildcards. An MqttAcl cannot express that.";
         lines.extend((!role.allow_wildcard_subscriptions).then(|| advice.to_owned()));
         lines
     }
 }
 
-/// In a role the first matching ACL decides, and in an `MqttAcl` a `Deny`. So each run of ACLs with one
-/// effect gets a higher priority than the runs behind it.
+/// In a role the first matching ACL wins, but in an `MqttAcl` a `Deny` wins. Each run of ACLs with
+/// the same effect therefore gets a higher priority than later runs.
 fn rules(role: &Role) -> Vec<String> {
     let action = |acl_type| match acl_type {
         AclType::PublishClientSend => "Publish",
@@ -169,7 +170,7 @@ fn cut(count: usize, what: &str) -> Option<String> {
         .then(|| format!("# Incomplete: only the first {ITEMS_MAX} {what} are here."))
 }
 
-/// A name that Kubernetes takes. One that had to change ends in a digest, so that names stay apart.
+/// A valid Kubernetes name. Altered names get a digest suffix to stay unique.
 fn label(name: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
     let all: String = name.chars().map(plain).collect();

@@ -1,7 +1,7 @@
-//! Users, groups and roles: lists, single records and edits.
+//! Routes that list, read and edit users, groups and roles.
 //!
-//! All of it runs on threads that may block. A search reads a snapshot, so it holds no lock. An edit
-//! goes on if the caller hangs up.
+//! Handlers run on blocking threads. Searches read a snapshot and hold no lock. An edit continues
+//! if the caller disconnects.
 
 mod change;
 mod manifest;
@@ -29,13 +29,13 @@ use change::{Change, Wish};
 pub use view::{FileTerms, RightsFiles};
 pub(super) use view::{View, with_view};
 
-/// CONNECT can carry no longer one. Spec: MQTT 5.0 section 3.1.3.6.
+/// The longest password that CONNECT can carry. Spec: MQTT 5.0 section 3.1.3.6.
 const PASSWORD_BYTES_MAX: usize = 65_535;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        post(Viewer, path::RIGHTS_LIST, list, "A page of users, groups or roles."),
-        post(Viewer, path::RIGHTS_READ, read, "One user, group or role, without hashes."),
+        post(Viewer, path::RIGHTS_LIST, list, "Lists users, groups or roles."),
+        post(Viewer, path::RIGHTS_READ, read, "Returns a user, group or role, without hashes."),
         post(Administrator, path::RIGHTS_USERS, put_user, "Creates or changes a user."),
         post(Administrator, path::RIGHTS_GROUPS, put_group, "Creates or changes a group."),
         post(Administrator, path::RIGHTS_ROLES, put_role, "Creates or changes a role."),
@@ -65,11 +65,11 @@ async fn put_user(Call(context, actor, body): Call<UserEdit>) -> Answer<RightsCh
 fn hash(password: &str) -> Result<PasswordHash, Refusal> {
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
         let message =
-            format!("a password has 1 to {PASSWORD_BYTES_MAX} bytes; for none, remove it");
+            format!("a password must be 1 to {PASSWORD_BYTES_MAX} bytes; for none, remove it");
         return Err(Refusal::new(Reason::InvalidField, message));
     }
     let salt = ring::rand::generate(&ring::rand::SystemRandom::new());
-    let salt = salt.map_err(|_| Refusal::new(Reason::Internal, "there are no random numbers"))?;
+    let salt = salt.map_err(|_| Refusal::new(Reason::Internal, "cannot generate random bytes"))?;
     Ok(broker_control::hash_password(password, &salt.expose()))
 }
 
@@ -89,7 +89,7 @@ async fn remove(Call(context, actor, body): Call<RightsName>) -> Answer<RightsCh
     commit(context, actor, Change { wish, version: None }).await
 }
 
-/// Stores the change where its record lives, and waits until it is enforced. The commit audits it.
+/// Writes the change to the record's store and waits until it is enforced. The commit audits it.
 async fn commit(context: AdminContext, actor: Actor, change: Change) -> Answer<RightsChanged> {
     let (records, files) = (context.records.clone(), context.files.clone());
     let store = move |view: View| {

@@ -1,4 +1,4 @@
-//! Pages of records, one record, and the roles of a client. Pure.
+//! Access control queries: record pages, single records and a client's effective roles. Pure.
 
 use broker_admin_api::{
     AccessAction, AclAction, AclSpec, EffectiveRights, EffectiveRole, RightsKind, RightsList,
@@ -17,7 +17,7 @@ const NAMES_IN_ROW_MAX: usize = 10;
 const HOLDERS_MAX: usize = 100;
 const EFFECTIVE_ACLS_MAX: usize = 1_000;
 
-/// The names of the users, and of the groups, that name this group or role.
+/// The users and groups that reference this group or role.
 pub(super) fn holders<'a>(
     policy: &'a Policy,
     key: &'a RecordKey,
@@ -39,7 +39,7 @@ fn name_and_title(record: &Record) -> (&str, &str) {
 }
 
 impl View {
-    /// A page begins at its cursor, so only a search reads more records than it gives.
+    /// A page starts at its cursor, so only a search reads more records than it returns.
     pub(super) fn list(&self, query: &RightsQuery) -> Result<RightsList, Refusal> {
         let limit = paging::limit(query.limit.map(|limit| limit as usize))?;
         let after = query.after.as_deref().unwrap_or_default();
@@ -99,7 +99,7 @@ impl View {
         })
     }
 
-    /// The roles and defaults of a stored user name. The caller knows whether it can connect.
+    /// The roles and defaults for a stored username. The caller checks whether it can connect.
     pub(crate) fn effective(&self, username: Option<&str>) -> EffectiveRights {
         let anonymous = realm::user_in("", None);
         let (mut left, mut more) = (EFFECTIVE_ACLS_MAX, false);
@@ -135,7 +135,7 @@ fn allowed(access: DefaultAccess) -> impl Iterator<Item = (AccessAction, AclActi
     all.into_iter().flatten()
 }
 
-/// What a role allows beyond its ACLs, as further ones.
+/// A role's implicit permissions, expressed as additional ACLs.
 fn rest_of(role: &Role) -> impl Iterator<Item = AclSpec> {
     let all = role.allows_rest.into_iter().flat_map(allowed);
     all.map(|(_, action)| AclSpec { action, topic: "#".to_owned(), allow: true, priority: 0 })

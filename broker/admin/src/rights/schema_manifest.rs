@@ -1,4 +1,4 @@
-//! A schema as the manifest that would give it. Pure.
+//! Renders a schema as an equivalent Kubernetes manifest. Pure.
 
 use broker_config::{Behaviour, ProtobufSchema, SchemaSpec, SchemaVersion};
 use broker_records::RecordKey;
@@ -11,7 +11,7 @@ impl View {
     pub(crate) fn schema_manifest(&self, spec: &SchemaSpec) -> String {
         let name = self.object_name(&RecordKey::of::<SchemaRecord>(&spec.name), &spec.name);
         let mut lines = self.head("MqttSchema", &name);
-        let advice = if spec.topics.is_empty() { " # Name the topics to check." } else { "" };
+        let advice = if spec.topics.is_empty() { " # Add the topics to check." } else { "" };
         lines.push(format!("  topics: {}{advice}", list(&spec.topics)));
         lines.extend((!spec.versions.is_empty()).then(|| "  versions:".to_owned()));
         lines.extend(spec.versions.iter().flat_map(version));
@@ -55,7 +55,8 @@ fn protobuf_lines(schema: &ProtobufSchema) -> Vec<String> {
     lines
 }
 
-/// A key with a text. Several lines stay lines where a block can hold them. Spec: YAML 1.2 section 8.1.
+/// Renders a key and string, using a block scalar for multi-line text where possible. Spec: YAML
+/// 1.2 section 8.1.
 fn text(indent: usize, key: &str, value: &str) -> String {
     let (margin, value) = (" ".repeat(indent), value.replace("\r\n", "\n"));
     let is_plain = |c: char| matches!(c, '\n' | '\t' | ' '..='~') || c.is_alphanumeric();

@@ -1,4 +1,4 @@
-//! Records in the words of the admin API, and back. Pure.
+//! Converts between access control records and admin API types. Pure.
 
 use broker_admin_api::{
     AclAction, AclSpec, GroupSpec, RankedName, Reason, RightsKind, RoleSpec, UserCredential,
@@ -20,7 +20,7 @@ pub(super) fn key(kind: RightsKind, name: &str) -> RecordKey {
     }
 }
 
-/// A record in a message, as `user "pump"`.
+/// Formats a key for messages, such as `user "pump"`.
 pub(super) fn named(key: &RecordKey) -> String {
     let kind = if key.kind() == RecordKind::Client { "user" } else { key.kind_name() };
     format!("{kind} {:?}", key.name())
@@ -30,7 +30,7 @@ pub(super) fn missing(key: &RecordKey) -> Refusal {
     Refusal::new(Reason::NotFound, format!("there is no {}", named(key)))
 }
 
-/// The one of the three that the record is.
+/// Converts the record to a user, group or role spec.
 pub(super) fn specs(record: &Record) -> (Option<UserSpec>, Option<GroupSpec>, Option<RoleSpec>) {
     match record {
         Record::Client(client) => (Some(user_spec(client)), None, None),
@@ -40,7 +40,7 @@ pub(super) fn specs(record: &Record) -> (Option<UserSpec>, Option<GroupSpec>, Op
     }
 }
 
-/// It covers no credential, so nobody can test a guessed password against it.
+/// Excludes credentials, so it cannot be used to test password guesses.
 pub(super) fn version(record: &Record) -> String {
     Digest::of(&serde_json::to_vec(&specs(record)).unwrap_or_default()).to_string()
 }
@@ -80,7 +80,7 @@ fn user_spec(client: &Client) -> UserSpec {
     }
 }
 
-/// What the spec does not name stays as it is in `old`.
+/// Fields that the spec omits keep their values from `old`.
 pub(super) fn client(spec: &UserSpec, old: Client) -> Client {
     // Dynamic security can bind a user to an identifier that ends in `*`. That must not become a prefix.
     let pattern = |text: &String| {
@@ -129,7 +129,7 @@ fn role_spec(role: &Role) -> RoleSpec {
     }
 }
 
-/// What the spec does not name stays as it is in `old`.
+/// Fields that the spec omits keep their values from `old`.
 pub(super) fn role(spec: &RoleSpec, old: Role) -> Role {
     Role {
         name: spec.name.clone(),
@@ -167,7 +167,7 @@ fn acl(spec: &AclSpec) -> Acl {
     Acl { acl_type, topic: spec.topic.clone(), allow: spec.allow, priority: spec.priority }
 }
 
-/// The groups and the roles that a record names.
+/// The groups and roles that a record references.
 pub(super) fn references(record: &Record) -> (&[GroupMembership], &[RoleAssignment]) {
     match record {
         Record::Client(client) => (&client.groups, &client.roles),

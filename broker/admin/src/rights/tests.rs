@@ -63,7 +63,7 @@ fn mistakes_are_refused_with_what_to_change() {
         (user(json!({"name": "u", "groups": [{"name": "typo"}]})), "no group \"typo\""),
         (role(json!([acl("a/#/b", true)])), "a/#/b"),
         (role(json!([acl("a", true), acl("a", false)])), "two ACLs"),
-        (Wish::Removal(RecordKey::role("r")), "the group \"g\" still names the role \"r\""),
+        (Wish::Removal(RecordKey::role("r")), "the group \"g\" still references the role \"r\""),
         (Wish::Removal(RecordKey::client("nobody")), "there is no user \"nobody\""),
     ] {
         let message = plan(&view, wish).unwrap_err();

@@ -1,4 +1,4 @@
-//! The records as people see them: who owns each, and whether it can be edited here.
+//! A snapshot of the records, with each record's owner and whether it is editable.
 
 use std::sync::Arc;
 
@@ -11,14 +11,15 @@ use broker_records::{Actor, Owner};
 use crate::AdminContext;
 use crate::refusal::Refusal;
 
-const READ_ONLY: &str = "console.read_only is set: change rights at their source, or unset it";
+const READ_ONLY: &str =
+    "console.read_only is set: edit the access policy at its source, or unset it";
 
 /// The policy files of a stand-alone broker. Both calls block.
 pub trait RightsFiles: Send + Sync {
-    /// What the files mean for edits now.
+    /// The files' current constraints on edits.
     fn terms(&self) -> FileTerms;
 
-    /// Writes the edit that `plan` makes of the dynamic-security document, and enforces it.
+    /// Applies the edit from `plan` to the dynamic-security document, and enforces it.
     fn edit(
         &self,
         actor: &Actor,
@@ -26,7 +27,7 @@ pub trait RightsFiles: Send + Sync {
     ) -> Result<(), Refusal>;
 }
 
-/// What a stand-alone broker's files mean for edits.
+/// Constraints that a stand-alone broker's policy files place on edits.
 #[derive(Default)]
 pub struct FileTerms {
     /// The path and the records of the document that `$CONTROL` edits. New records go there.
@@ -37,7 +38,7 @@ pub struct FileTerms {
     pub cannot_create: Option<String>,
 }
 
-/// The records of one moment.
+/// A snapshot of the records.
 #[derive(Default)]
 pub(crate) struct View {
     pub(crate) policy: Arc<Policy>,
@@ -108,7 +109,7 @@ impl View {
         self.is_read_only.then(|| READ_ONLY.to_owned()).or(self.terms.cannot_create.clone())
     }
 
-    /// Why a record that is not editable is so.
+    /// Explains why a record is not editable.
     pub(super) fn cannot_edit(&self, key: &RecordKey) -> String {
         let declared = self.policy.records().ownership(key).filter(|held| held.owner.declares());
         let declared = declared.filter(|_| self.in_document(key).is_none());

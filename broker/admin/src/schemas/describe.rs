@@ -1,4 +1,4 @@
-//! Joins the records of schemas with what the brokers report. Pure.
+//! Combines schema records with the brokers' status reports. Pure.
 
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ impl<'a> Reports<'a> {
     }
 }
 
-/// A record that this broker can't read shows only its name and its problem.
+/// An undecodable record shows only its name and the error.
 fn spec_of(record: &Opaque) -> SchemaSpec {
     let unknown = || SchemaSpec { name: record.name.clone(), ..SchemaSpec::default() };
     record.read().map_or_else(unknown, |SchemaRecord(spec)| spec)
@@ -98,8 +98,8 @@ fn version(version: &SchemaVersion) -> VersionDetail {
 fn behaviour(Behaviour { forbid_repeats, messages_min, messages_max }: Behaviour) -> Vec<String> {
     let sentences = [
         forbid_repeats.then(|| "A message must differ from the one before it.".to_owned()),
-        messages_min.map(|least| format!("The fewest messages of a connection: {least}.")),
-        messages_max.map(|most| format!("The most messages of a connection: {most}.")),
+        messages_min.map(|least| format!("Minimum messages per connection: {least}.")),
+        messages_max.map(|most| format!("Maximum messages per connection: {most}.")),
     ];
     sentences.into_iter().flatten().collect()
 }

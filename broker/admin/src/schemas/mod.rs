@@ -1,4 +1,4 @@
-//! Schemas in the whole cluster, and their flagged messages.
+//! Routes for cluster-wide schema status and flagged messages.
 
 mod describe;
 mod trial;
@@ -25,16 +25,16 @@ use super::route::{Answer, Call, Route, get, post};
 use super::rule_trial::in_turn;
 use describe::Reports;
 
-/// A trial sees only its caller's messages. A decoded payload may get names from other messages.
+/// A dry run sees only the caller's messages. Decoding may use names from other messages.
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        get(Viewer, path::SCHEMAS, list, "The schemas, with their counters."),
-        post(Viewer, path::SCHEMAS_READ, read, "One schema, with its last failures."),
-        get(Viewer, path::SCHEMAS_ASYNCAPI, asyncapi, "The topics with schemas, as AsyncAPI 3."),
-        post(Viewer, path::SCHEMAS_TEST, trial::test, "Tries a draft on the given messages."),
-        post(Viewer, path::SCHEMAS_INFER, trial::infer, "A schema that the given messages fit."),
-        post(Operator, path::SCHEMAS_DECODE, trial::decode, "A binary payload as JSON."),
-        post(Operator, path::FLAGGED_LIST, flagged, "The oldest flagged messages."),
+        get(Viewer, path::SCHEMAS, list, "Lists schemas and their counters."),
+        post(Viewer, path::SCHEMAS_READ, read, "Returns a schema and its recent failures."),
+        get(Viewer, path::SCHEMAS_ASYNCAPI, asyncapi, "Exports topic schemas as AsyncAPI 3."),
+        post(Viewer, path::SCHEMAS_TEST, trial::test, "Tests a draft schema on samples."),
+        post(Viewer, path::SCHEMAS_INFER, trial::infer, "Infers a schema from sample messages."),
+        post(Operator, path::SCHEMAS_DECODE, trial::decode, "Decodes a payload to JSON."),
+        post(Operator, path::FLAGGED_LIST, flagged, "Lists the oldest flagged messages."),
         post(Administrator, path::FLAGGED_DISCARD, discard, "Discards flagged messages."),
     ]
 }
@@ -98,7 +98,7 @@ async fn flagged(Call(context, actor, request): Call<FlaggedRequest>) -> Answer<
 
 async fn discard(Call(context, actor, request): Call<FlaggedRequest>) -> Answer<DeadLettersTaken> {
     known(&context, &request.name)?;
-    // The task goes on if the caller hangs up, so the audit has every discard.
+    // The task survives a caller disconnect, so every discard is audited.
     let task = tokio::spawn(async move {
         let result = context.kinds.integrations.discard_flagged(&request).await;
         let count = match &result {

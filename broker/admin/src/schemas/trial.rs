@@ -1,4 +1,4 @@
-//! Tries a draft, infers a schema and decodes a payload. They take turns with the trials of rules.
+//! Schema dry runs, schema inference and payload decoding, serialised with rule dry runs.
 
 use axum::Json;
 use base64::Engine as _;
@@ -57,7 +57,7 @@ pub(super) async fn infer(body: Body<InferRequest>) -> Answer<Inferred> {
     let Json(InferRequest { messages }) = body?;
     let samples = samples(messages)?;
     let inferred = in_turn(move || broker_schema::infer(samples)).await?;
-    inferred.map(Json).ok_or_else(|| invalid("send at least one message of JSON or Sparkplug B"))
+    inferred.map(Json).ok_or_else(|| invalid("send at least one JSON or Sparkplug B message"))
 }
 
 pub(super) async fn decode(Call(context, _, body): Call<DecodeRequest>) -> Answer<Option<Decoded>> {
@@ -72,7 +72,7 @@ pub(super) async fn decode(Call(context, _, body): Call<DecodeRequest>) -> Answe
     in_turn(read).await.map(Json)
 }
 
-/// The topic tells Sparkplug B, so it needs no schema. People also want to read what breaks its rules.
+/// Sparkplug B is recognised by topic, without a schema. Non-conforming payloads are decoded too.
 fn sparkplug(topic: &str, payload: &[u8]) -> Option<Decoded> {
     topic.strip_prefix("spBv1.0/")?;
     let value = broker_sql::sparkplug::decode(payload, &Meter::for_rule(payload.len(), 1)).ok()?;

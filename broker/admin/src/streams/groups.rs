@@ -1,4 +1,4 @@
-//! Rewinds and deletes the groups of a stream.
+//! Routes that rewind and delete a stream's consumer groups.
 
 use axum::Json;
 use broker_admin_api::{
@@ -26,7 +26,7 @@ pub(super) async fn rewind(
     let rewind = ReadingOperation::Rewind { stream: &name, group: &group, offset };
     let is_done = commit(&context, &Operation::Reading(rewind)).await?;
     let status = find(&context, &name, &group)?;
-    let lost = || Refusal::new(Reason::Unavailable, "the group has not moved: try again");
+    let lost = || Refusal::new(Reason::Unavailable, "the rewind failed: try again");
     is_done.then_some(Json(status)).ok_or_else(lost)
 }
 

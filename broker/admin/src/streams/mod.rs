@@ -1,4 +1,4 @@
-//! Streams: their list, their messages and their groups. Every broker has all of them.
+//! Routes for streams, their messages and consumer groups, all replicated to every broker.
 
 mod groups;
 mod read;
@@ -12,15 +12,15 @@ use broker_admin_api::{StreamList, path};
 use super::AdminContext;
 use super::route::{Route, get, post};
 
-/// A series shows what payloads hold, and a deleted group loses its place.
+/// A series exposes payload values, and deleting a group loses its position.
 pub(super) fn routes() -> Vec<Route> {
     use groups::{delete, rewind};
     vec![
-        get(Viewer, path::STREAMS, list, "The streams, with their groups."),
-        post(Viewer, path::STREAMS_READ, read::read, "A page of a stream's messages."),
-        post(Operator, path::STREAMS_SERIES, series::series, "A number of a stream over time."),
-        post(Operator, path::STREAM_GROUPS_REWIND, rewind, "Moves a group of a stream."),
-        post(Administrator, path::STREAM_GROUPS_DELETE, delete, "Deletes a group of a stream."),
+        get(Viewer, path::STREAMS, list, "Lists streams and their groups."),
+        post(Viewer, path::STREAMS_READ, read::read, "Reads a page of stream messages."),
+        post(Operator, path::STREAMS_SERIES, series::series, "Returns a stream time series."),
+        post(Operator, path::STREAM_GROUPS_REWIND, rewind, "Rewinds a consumer group."),
+        post(Administrator, path::STREAM_GROUPS_DELETE, delete, "Deletes a consumer group."),
     ]
 }
 

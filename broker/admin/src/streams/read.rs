@@ -1,4 +1,4 @@
-//! A page of a stream's messages.
+//! Route that reads a page of stream messages.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Walks a range of a stream, on a thread that may block.
+//! Scans a range of a stream on a blocking thread.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -21,13 +21,13 @@ use crate::console::invalid;
 use crate::messages::content::check_filter;
 use crate::refusal::Refusal;
 
-/// How long a chunk may take to come from the disk, or from a peer.
+/// Timeout for loading a chunk from disk or a peer.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// So many searches run at a time. Others wait.
+/// Limits concurrent scans.
 static TURNS: Semaphore = Semaphore::const_new(2);
 
-/// The messages of one stream that match a filter, as of one moment.
+/// A snapshot of the stream messages that match a filter.
 pub(super) struct Scan {
     streams: Streams,
     runtime: Handle,
@@ -70,7 +70,7 @@ impl Scan {
         broker_services::audit::looked(Note::action(actor, detail));
     }
 
-    /// Runs a search on another thread, when it is its turn.
+    /// Runs a scan on another thread once a permit is available.
     pub(super) async fn aside<T: Send + 'static>(
         self,
         search: impl FnOnce(&Self) -> Result<T, Refusal> + Send + 'static,
@@ -83,8 +83,8 @@ impl Scan {
         spawn_blocking(work).await?
     }
 
-    /// Offers the messages to `take`, until it declines one or the `deadline` has passed. Gives the
-    /// identifier and the offset of the message at which it stopped, if that is before the end of `ids`.
+    /// Passes messages to `take` until it declines one or `deadline` passes. Returns the ID and
+    /// offset at which it stopped, if before the end of `ids`.
     pub(super) fn walk(
         &self,
         ids: &Range<u64>,
@@ -116,7 +116,7 @@ impl Scan {
         }
     }
 
-    /// About how many messages have these identifiers, on any topic.
+    /// Estimates the number of messages in this ID range, on any topic.
     pub(super) fn count_near(&self, ids: &Range<u64>) -> u64 {
         self.seek(ids.end).saturating_sub(self.seek(ids.start))
     }
@@ -132,7 +132,7 @@ impl Scan {
 
     fn read(&self, offset: u64) -> Result<Read, Refusal> {
         let read = async { timeout(LOAD_TIMEOUT, self.streams.read(&self.name, offset)).await };
-        let message = "this broker can't load a part of the stream now: ask another broker";
+        let message = "this broker cannot load part of the stream now: try another broker";
         self.runtime.block_on(read).map_err(|_| Refusal::new(Reason::Unavailable, message))
     }
 }

@@ -1,6 +1,6 @@
-//! One number of a stream's payloads over time.
+//! Computes a time series from a numeric value in a stream's payloads.
 //!
-//! The intervals share the request's time. So a range of any length gets a whole chart, if need be from
+//! The intervals share a time budget, so any range yields a complete chart, if necessary from only
 //! the first messages of each interval.
 
 use std::ops::Range;
@@ -20,9 +20,9 @@ use crate::route::{Answer, Call};
 use crate::rule_trial::with_rule;
 use broker_kinds::integrations::with_sql_message;
 
-/// The time that the intervals share.
+/// The time budget for all intervals.
 const TIME: Duration = Duration::from_secs(3);
-/// Each interval reads at least one message. None begins this long after the shared time.
+/// Each interval reads at least one message, until the budget is exceeded by this much.
 const OVERTIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn series(
@@ -36,7 +36,7 @@ pub(super) async fn series(
     let schemas = context.kinds.schemas.current();
     let series = with_rule(sql, move |rule| {
         let rule = rule.map_err(|error| {
-            invalid(format!("value: give an expression such as payload.temp: {}", error.message))
+            invalid(format!("value: must be an expression such as payload.temp: {}", error.message))
         })?;
         let now_ns = scan.now.0.cast_signed().saturating_mul(1_000_000);
         let context = Context { rule: "series", now_ns, seed: 0, schemas: Some(&schemas) };
@@ -64,7 +64,7 @@ fn sum_up(
                 "the series takes too long: lower the limit, or simplify the value",
             ));
         }
-        // Messages come in bursts, so its share of the time is its share of those that are left.
+        // Messages come in bursts, so allot time by the share of the remaining messages.
         let own = first..ids.end.min(first + step);
         let share = scan.count_near(&own) as f64 / scan.count_near(&(first..ids.end)).max(1) as f64;
         let share = share.clamp(1.0 / (intervals - at) as f64, 1.0);

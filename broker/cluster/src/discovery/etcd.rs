@@ -1,4 +1,4 @@
-//! Registers this broker in etcd under a lease, and finds its peers there. Over etcd's JSON gateway. IO.
+//! Peer discovery through etcd's JSON gateway. Each broker registers under a lease. IO.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use super::Discovery;
 use super::found::Finder;
 use super::http::{Answer, Cause, Client, HttpError};
 
-/// How long a watch goes on before all is read again.
+/// Watch duration before a full relist.
 const WATCH: Duration = Duration::from_secs(240);
 
-/// The lease is renewed so many times before it would end.
+/// Renewals per lease TTL.
 const RENEWALS: u32 = 3;
 
 impl Discovery {
-    /// Registers the broker of this name and begins to watch the others, on the current runtime.
+    /// Registers broker `name` and starts watching its peers on the current runtime.
     #[must_use]
     pub fn etcd(peers: EtcdPeers, name: &str) -> Self {
         let (mut finder, found) = Finder::new("etcd");
@@ -38,7 +38,7 @@ impl Discovery {
     }
 }
 
-/// Registers, reads and watches by way of one member of etcd until something breaks.
+/// Registers, lists and watches through one etcd member until an error occurs.
 async fn serve(
     peers: &EtcdPeers,
     endpoint: &Server,
@@ -49,7 +49,7 @@ async fn serve(
     let mut etcd = Etcd(client.await?);
     etcd.log_in(peers).await?;
     let grant = etcd.ask("/v3/lease/grant", &json!({ "TTL": peers.lease_seconds })).await?;
-    let lease = grant["ID"].as_str().ok_or("etcd grants no lease")?.to_owned();
+    let lease = grant["ID"].as_str().ok_or("etcd did not grant a lease")?.to_owned();
     let value = peers.advertise.replace("{name}", name);
     let put = json!({
         "key": encode(&format!("{}{name}", peers.prefix)),
@@ -73,33 +73,33 @@ impl Etcd {
     async fn ask(&self, path: &str, body: &Value) -> Result<Value, String> {
         let whole = self.open(path, body).await?.whole().await;
         let whole = whole.map_err(|error| explain(&error))?;
-        serde_json::from_slice(&whole).map_err(|e| format!("etcd's answer to {path}: {e}"))
+        serde_json::from_slice(&whole).map_err(|e| format!("invalid etcd response to {path}: {e}"))
     }
 
     async fn log_in(&mut self, peers: &EtcdPeers) -> Result<(), String> {
         let Some((username, file)) = &peers.login else { return Ok(()) };
         let password = std::fs::read_to_string(file)
-            .map_err(|error| format!("read {}: {error}", file.display()))?;
+            .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         let login = json!({ "name": username, "password": password.trim_end_matches('\n') });
         let answer = self.ask("/v3/auth/authenticate", &login).await?;
-        let token = answer["token"].as_str().ok_or("etcd gives no token for the user")?;
+        let token = answer["token"].as_str().ok_or("etcd returned no token for the user")?;
         self.0.authorization = Some(token.to_owned());
         Ok(())
     }
 
-    /// Keeps the lease until that fails.
+    /// Renews the lease until a renewal fails.
     async fn renew(&self, lease: &str, seconds: u32) -> Result<(), String> {
         loop {
             tokio::time::sleep(Duration::from_secs(seconds.into()) / RENEWALS).await;
             let answer = self.ask("/v3/lease/keepalive", &json!({ "ID": lease })).await?;
-            // Without it the lease has ended.
+            // A missing TTL means that the lease has expired.
             if answer["result"]["TTL"].as_str().is_none() {
-                return Err("the lease has ended: this broker registers anew".to_owned());
+                return Err("the lease has expired: registering this broker again".to_owned());
             }
         }
     }
 
-    /// Reads what is registered, and its changes, again and again.
+    /// Lists and watches the registrations in a loop.
     async fn follow(&self, prefix: &str, finder: &mut Finder) -> Result<(), String> {
         let (key, end) = (encode(prefix), encode(&end_of(prefix)));
         loop {
@@ -113,11 +113,11 @@ impl Etcd {
             let revision: u64 = found["header"]["revision"]
                 .as_str()
                 .and_then(|revision| revision.parse().ok())
-                .ok_or("etcd names no revision")?;
+                .ok_or("etcd returned no revision")?;
             let from = (revision + 1).to_string();
             let create = json!({ "create_request": { "key": key, "range_end": end, "start_revision": from } });
             let events = self.open("/v3/watch", &create).await?;
-            // One that says nothing for too long may be dead.
+            // A watch that stays idle for too long may be dead.
             let watched = watch(events, &mut registered, finder);
             tokio::time::timeout(WATCH, watched).await.unwrap_or(Ok(()))?;
             Finder::pause().await;
@@ -125,15 +125,15 @@ impl Etcd {
     }
 }
 
-/// Follows the changes until all has to be read again.
+/// Applies watch events until a relist is needed.
 async fn watch(
     mut events: Answer,
     registered: &mut Registered,
     finder: &mut Finder,
 ) -> Result<(), String> {
     while let Some(line) = events.line().await.map_err(|error| explain(&error))? {
-        let event: Value =
-            serde_json::from_slice(&line).map_err(|error| format!("etcd's watch: {error}"))?;
+        let event: Value = serde_json::from_slice(&line)
+            .map_err(|error| format!("invalid etcd watch event: {error}"))?;
         if let Some(ended) = ended(&event) {
             return ended;
         }
@@ -143,39 +143,39 @@ async fn watch(
     Err("etcd ended the watch".to_owned())
 }
 
-/// What an event says of the watch's end; `None`: it goes on.
+/// Returns the watch's result if this event terminates it.
 fn ended(event: &Value) -> Option<Result<(), String>> {
     if let Some(error) = event.get("error") {
-        return Some(Err(format!("etcd ends the watch: {error}")));
+        return Some(Err(format!("etcd ended the watch: {error}")));
     }
     let result = &event["result"];
     if result["canceled"].as_bool() != Some(true) {
         return None;
     }
     if result["compact_revision"].as_str().is_some_and(|revision| revision != "0") {
-        // What it would have begun with is gone from etcd's history.
+        // The start revision has been compacted.
         return Some(Ok(()));
     }
-    let reason = result["cancel_reason"].as_str().unwrap_or("no reason is given");
-    Some(Err(format!("etcd cancels the watch: {reason}")))
+    let reason = result["cancel_reason"].as_str().unwrap_or("no reason given");
+    Some(Err(format!("etcd cancelled the watch: {reason}")))
 }
 
-/// What to change when TLS fails.
+/// Adds configuration advice to TLS errors.
 fn explain(error: &HttpError) -> String {
     match error.0 {
         Cause::Untrusted => format!(
-            "etcd's certificate is not to be trusted by peers.discovery.etcd.ca_file: name the file of \
-             its authority there, and in endpoints a host that the certificate names; {error}"
+            "cannot verify etcd's certificate: set peers.discovery.etcd.ca_file to its CA, and use \
+             a host in endpoints that the certificate covers; {error}"
         ),
         Cause::Distrusts => format!(
-            "etcd wants a certificate of an authority that it trusts: name one by \
+            "etcd requires a client certificate from a CA that it trusts: set \
              peers.discovery.etcd.certificate_file and key_file; {error}"
         ),
         _ => error.to_string(),
     }
 }
 
-/// What the brokers have registered, by key.
+/// Broker registrations by key.
 #[derive(Debug, Default)]
 struct Registered(BTreeMap<String, String>);
 
@@ -212,7 +212,7 @@ fn decode(text: &str) -> Option<String> {
     String::from_utf8(BASE64.decode(text).ok()?).ok()
 }
 
-/// The first key behind all that begin with `prefix`, which ends with a slash.
+/// The exclusive end of the key range for `prefix`, which ends with a slash.
 fn end_of(prefix: &str) -> String {
     format!("{}0", prefix.trim_end_matches('/'))
 }

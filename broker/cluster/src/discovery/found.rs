@@ -1,4 +1,4 @@
-//! What a watch has found, between the task that watches and those who dial.
+//! Passes peer addresses from a discovery watch task to the dialler.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,26 +6,25 @@ use std::time::Duration;
 use broker_backoff::Backoff;
 use tokio::sync::watch;
 
-/// First wait before a watch that broke is begun again; doubles up to [`BACKOFF_MAX`].
+/// Initial backoff after a failed watch; doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 
-/// Longest such wait.
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default)]
 struct State {
     /// `host:port` of brokers.
     targets: BTreeSet<String>,
-    /// Why they may be out of date; `None`: they are not.
+    /// Why the addresses may be stale; `None` if they are current.
     problem: Option<String>,
 }
 
-/// What a watch has found. A clone is told the same.
+/// The peer addresses found by a watch. Clones receive the same updates.
 #[derive(Debug, Clone)]
 pub struct Found(watch::Receiver<State>);
 
 impl Found {
-    /// What is known now, and why it may be out of date.
+    /// Returns the current addresses, and why they may be stale.
     #[must_use]
     pub fn now(&mut self) -> (BTreeSet<String>, Option<String>) {
         let State { targets, problem } = self.0.borrow_and_update().clone();
@@ -40,25 +39,24 @@ impl Found {
     }
 }
 
-/// The task's side.
+/// The sending half, owned by the watch task.
 #[derive(Debug)]
 pub(super) struct Finder {
-    /// What is watched, for the log.
+    /// Name of the discovery source, for log messages.
     what: &'static str,
     state: watch::Sender<State>,
     backoff: Backoff,
 }
 
 impl Finder {
-    /// Nothing is known yet.
+    /// Creates both halves, with no addresses.
     pub(super) fn new(what: &'static str) -> (Self, Found) {
-        let problem = Some(format!("{what} has not answered yet"));
+        let problem = Some(format!("{what} has not responded yet"));
         let (state, receiver) = watch::channel(State { problem, ..State::default() });
         (Self { what, state, backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX) }, Found(receiver))
     }
 
-    /// These are the brokers now, as a list says. Whether the watch behind it opens is not known yet:
-    /// what is said of its trouble stays.
+    /// Publishes the result of a list. Keeps any error, because the watch may still fail.
     pub(super) fn listed(&self, targets: BTreeSet<String>) {
         self.state.send_if_modified(|state| {
             let is_new = state.targets != targets;
@@ -67,12 +65,12 @@ impl Finder {
         });
     }
 
-    /// These are the brokers now, and a watch is open that tells of changes.
+    /// Publishes the addresses once the watch is established.
     pub(super) fn found(&mut self, targets: BTreeSet<String>) {
         self.backoff.failures = 0;
         self.state.send_if_modified(|state| {
             if state.problem.take().is_some() {
-                tracing::info!(brokers = targets.len(), "{} tells where brokers are", self.what);
+                tracing::info!(brokers = targets.len(), "discovered brokers through {}", self.what);
             } else if state.targets == targets {
                 return false;
             }
@@ -81,7 +79,7 @@ impl Finder {
         });
     }
 
-    /// The watch broke: what was found stays. Said once for each reason.
+    /// Reports a failed watch and keeps the known addresses. Logs each reason once.
     pub(super) async fn failed(&mut self, problem: String) {
         self.state.send_if_modified(|state| {
             let is_new = state.problem.as_ref() != Some(&problem);
@@ -89,7 +87,7 @@ impl Finder {
                 tracing::warn!(
                     problem,
                     known = state.targets.len(),
-                    "{} does not tell where brokers are: those that are known stay",
+                    "cannot discover brokers through {}: keeping the known addresses",
                     self.what
                 );
                 state.problem = Some(problem);
@@ -99,13 +97,12 @@ impl Finder {
         tokio::time::sleep(self.backoff.pause()).await;
     }
 
-    /// Waits before all is listed anew, where nothing broke: a server that ends each watch at once is
-    /// not to be asked without a pause.
+    /// Delays a relist, to avoid a busy loop if the server ends each watch immediately.
     pub(super) async fn pause() {
         tokio::time::sleep(BACKOFF_MIN).await;
     }
 
-    /// Whether nobody wants to know any more.
+    /// Whether all receivers have been dropped.
     pub(super) fn is_unwanted(&self) -> bool {
         self.state.receiver_count() == 0
     }

@@ -1,4 +1,4 @@
-//! HTTP/1.1 to a server that says who is where: a connection a call, answers read line by line. IO.
+//! HTTP/1.1 client for peer discovery: one connection per request, with streamed responses. IO.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -14,34 +14,34 @@ use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use rustls::{AlertDescription, ClientConfig};
 
-/// From the connect to the answer's head.
+/// Timeout from connecting to receiving the response headers.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// From the answer's head to its end, where it is read as a whole.
+/// Timeout for reading a complete response body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest answer, or line of one that goes on.
+/// Maximum size of a response, or of one line of a streamed response.
 const BYTES_MAX: usize = 8 << 20;
 
-/// Why a server did not answer.
+/// Why a request failed.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Cause {
-    /// It can't be reached, or breaks off.
+    /// The server is unreachable or closed the connection.
     Broken,
-    /// Its certificate is of another authority, of another host, or out of date.
+    /// The server certificate has an unknown CA or the wrong host, or has expired.
     Untrusted,
-    /// It does not take this broker's certificate, or wants one.
+    /// The server requires a client certificate, or rejects this broker's.
     Distrusts,
-    /// It answers with this status, and not with 200.
+    /// The server returned a status other than 200.
     Refused(u16),
 }
 
-/// A failed call, with a text that names the server.
+/// A failed request. The message includes the server address.
 #[derive(Debug, thiserror::Error)]
 #[error("{1}")]
 pub(super) struct HttpError(pub(super) Cause, pub(super) String);
 
-/// Who is asked, and as whom.
+/// A server address and the credentials for it.
 pub(super) struct Client {
     server: Server,
     address: String,
@@ -49,7 +49,7 @@ pub(super) struct Client {
     pub(super) authorization: Option<String>,
 }
 
-/// An answer that is read piece by piece. Dropping it closes the connection.
+/// A streamed response. Dropping it closes the connection.
 pub(super) struct Answer {
     address: String,
     body: Incoming,
@@ -58,7 +58,7 @@ pub(super) struct Answer {
 }
 
 impl Client {
-    /// Reads the files of TLS. `identity` is a certificate and its key.
+    /// Loads the TLS files. `identity` is a client certificate and its key.
     pub(super) async fn new(
         server: Server,
         ca_file: Option<PathBuf>,
@@ -67,7 +67,7 @@ impl Client {
         let (address, mut tls) = (address_of(&server.host, server.port), None);
         if server.is_tls {
             if ca_file.is_none() {
-                return Err(format!("{address}: there are no trust anchors for it"));
+                return Err(format!("{address}: no CA certificates are configured"));
             }
             let (certificate_file, key_file) = identity.unzip();
             let files =
@@ -77,7 +77,7 @@ impl Client {
         Ok(Self { server, address, tls, authorization: None })
     }
 
-    /// Gets `path`, or posts `json` to it. Gives the answer once that begins with 200.
+    /// Sends a GET, or a POST with `json`. Returns the response if its status is 200.
     pub(super) async fn call(&self, path: &str, json: Option<String>) -> Result<Answer, HttpError> {
         let asked = async {
             let (status, mut answer) =
@@ -87,11 +87,11 @@ impl Client {
             }
             let (status, body) = (status.as_u16(), answer.whole().await.unwrap_or_default());
             let body = String::from_utf8_lossy(&body);
-            let text = format!("{} answers {status}: {body:.500}", self.address);
+            let text = format!("{} returned {status}: {body:.500}", self.address);
             Err(HttpError(Cause::Refused(status), text))
         };
         let asked = tokio::time::timeout(HEAD_TIMEOUT, asked).await;
-        asked.unwrap_or_else(|_| Err(broken(&self.address, "no answer in time")))
+        asked.unwrap_or_else(|_| Err(broken(&self.address, "request timed out")))
     }
 
     async fn ask(
@@ -125,7 +125,7 @@ fn broken(address: &str, reason: &str) -> HttpError {
     HttpError(Cause::Broken, format!("{address}: {reason}"))
 }
 
-/// What a connection ended with: TLS 1.3 tells of a certificate that is not taken after the handshake.
+/// Classifies a connection error. TLS 1.3 rejects client certificates after the handshake.
 fn ended(address: &str, error: &(dyn Error + 'static)) -> HttpError {
     let cause = match tls_error(error) {
         Some(rustls::Error::InvalidCertificate(_)) => Cause::Untrusted,
@@ -150,7 +150,7 @@ const fn is_of_certificate(alert: AlertDescription) -> bool {
 }
 
 impl Answer {
-    /// All of it; an error where it does not end in time.
+    /// Reads the whole body, with a timeout.
     pub(super) async fn whole(&mut self) -> Result<Vec<u8>, HttpError> {
         let read = async {
             while self.more().await? {}
@@ -158,12 +158,12 @@ impl Answer {
         };
         match tokio::time::timeout(BODY_TIMEOUT, read).await {
             Ok(read) => read?,
-            Err(_) => return Err(broken(&self.address, "the answer stops half-way")),
+            Err(_) => return Err(broken(&self.address, "timed out reading the response")),
         }
         Ok(std::mem::take(&mut self.received).to_vec())
     }
 
-    /// The next line, without its end; `None` at the end of the answer.
+    /// Returns the next line without its terminator; `None` at the end of the response.
     pub(super) async fn line(&mut self) -> Result<Option<Bytes>, HttpError> {
         loop {
             if let Some(end) = self.received.iter().position(|byte| *byte == b'\n') {
@@ -185,7 +185,7 @@ impl Answer {
             Some(Ok(frame)) => {
                 if let Some(data) = frame.data_ref() {
                     if self.received.len() + data.len() > BYTES_MAX {
-                        return Err(broken(&self.address, "the answer is too long"));
+                        return Err(broken(&self.address, "the response is too large"));
                     }
                     self.received.extend_from_slice(data);
                 }
@@ -217,7 +217,7 @@ mod tests {
         // The clock goes on by itself where nothing else does.
         tokio::time::pause();
         let error = answer.whole().await.unwrap_err().to_string();
-        assert!(error.ends_with("the answer stops half-way"), "{error}");
+        assert!(error.ends_with("timed out reading the response"), "{error}");
     }
 
     #[test]

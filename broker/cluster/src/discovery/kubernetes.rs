@@ -1,4 +1,4 @@
-//! Finds peers by the EndpointSlices of a Service: list, then watch. IO.
+//! Peer discovery by listing and watching a Service's EndpointSlices. IO.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,17 +10,17 @@ use super::found::Finder;
 use super::http::{Cause, Client, HttpError};
 use super::slices::Slices;
 
-/// Where a Pod has what it needs to talk to the API server.
+/// Mount path of a Pod's service account credentials.
 const MOUNTED: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// How long a watch goes on before all is listed again.
+/// Watch duration before a full relist.
 const WATCH_SECONDS: u64 = 240;
 
-/// What a watch may take beyond that; the API server ends it itself.
+/// Extra time allowed for the API server to end the watch itself.
 const WATCH_GRACE: Duration = Duration::from_secs(20);
 
 impl Discovery {
-    /// Begins to watch the EndpointSlices of a Service, on the current runtime.
+    /// Starts watching a Service's EndpointSlices on the current runtime.
     #[must_use]
     pub fn kubernetes(peers: KubernetesPeers) -> Self {
         let (mut finder, found) = Finder::new("the Kubernetes API server");
@@ -67,7 +67,7 @@ async fn watch(peers: &KubernetesPeers, finder: &mut Finder) -> Result<(), Strin
         Ok(())
     };
     let longest = Duration::from_secs(WATCH_SECONDS) + WATCH_GRACE;
-    // One that says nothing for too long may be dead: all is listed again.
+    // A watch that stays idle for too long may be dead, so relist.
     tokio::time::timeout(longest, follow).await.unwrap_or(Ok(()))
 }
 
@@ -77,7 +77,7 @@ async fn client(peers: &KubernetesPeers) -> Result<Client, String> {
         |given: &Option<PathBuf>, name| given.clone().unwrap_or(Path::new(MOUNTED).join(name));
     let is_tls = server.is_tls;
     let mut client = Client::new(server, Some(file(&peers.ca_file, "ca.crt")), None).await?;
-    // Whoever forwards in plain text signs in by itself.
+    // A plaintext proxy adds its own credentials.
     if is_tls {
         client.authorization = Some(format!("Bearer {}", text(&file(&peers.token_file, "token"))?));
     }
@@ -88,7 +88,7 @@ fn in_cluster() -> Result<Server, String> {
     let variable = |name: &str| {
         std::env::var(name).map_err(|_| {
             format!(
-                "{name} is not set: this is no Pod, so name peers.discovery.kubernetes.server, \
+                "{name} is not set: outside a Pod, set peers.discovery.kubernetes.server, \
                  token_file, ca_file and namespace"
             )
         })
@@ -102,13 +102,13 @@ fn text(path: &Path) -> Result<String, String> {
     let read = std::fs::read_to_string(path);
     read.map(|text| text.trim().to_owned()).map_err(|error| {
         format!(
-            "read {}: {error}; the Pod needs a service account with automountServiceAccountToken",
+            "cannot read {}: {error}; the Pod needs a service account with automountServiceAccountToken",
             path.display()
         )
     })
 }
 
-/// What to change when the API server refuses.
+/// Adds configuration advice to API server errors.
 fn explain(error: &HttpError, verb: &str, namespace: &str) -> String {
     match error.0 {
         Cause::Refused(403) => format!(
@@ -116,17 +116,17 @@ fn explain(error: &HttpError, verb: &str, namespace: &str) -> String {
              {namespace}: give it a Role with the verbs get, list and watch; {error}"
         ),
         Cause::Untrusted => format!(
-            "the API server's certificate is not to be trusted by peers.discovery.kubernetes.ca_file (by \
-             itself: the service account's): name the file of its authority there, and in server a host \
-             that the certificate names; {error}"
+            "cannot verify the API server's certificate: set peers.discovery.kubernetes.ca_file \
+             (default: the service account's) to its CA, and use a host in server that the \
+             certificate covers; {error}"
         ),
         Cause::Distrusts => format!(
-            "the API server wants a client certificate, and brokers show a token: name one by \
-             peers.discovery.kubernetes.server that takes tokens; {error}"
+            "the API server requires a client certificate, but brokers use a token: set \
+             peers.discovery.kubernetes.server to an endpoint that accepts tokens; {error}"
         ),
         Cause::Refused(401) => format!(
-            "the API server does not take the broker's token: mount one of the service account, or name \
-             its file by peers.discovery.kubernetes.token_file; {error}"
+            "the API server rejected the broker's token: mount a service account token, or set \
+             peers.discovery.kubernetes.token_file; {error}"
         ),
         _ => error.to_string(),
     }
@@ -139,8 +139,8 @@ mod tests {
     #[test]
     fn whatever_the_api_server_refuses_the_broker_says_what_to_change() {
         for (cause, said) in [
-            (Cause::Untrusted, "name the file of its authority there"),
-            (Cause::Distrusts, "that takes tokens"),
+            (Cause::Untrusted, "to its CA, and use a host in server"),
+            (Cause::Distrusts, "that accepts tokens"),
             (Cause::Refused(401), "peers.discovery.kubernetes.token_file"),
             (
                 Cause::Refused(403),

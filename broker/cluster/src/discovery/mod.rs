@@ -1,5 +1,5 @@
-//! Where peers may be found: a fixed list, the addresses behind one DNS name, or what a watch tells
-//! (Kubernetes, etcd, SRV records). IO: resolves.
+//! Peer discovery: a static list, a DNS name, or a watch (Kubernetes, etcd, SRV records). IO: name
+//! resolution.
 
 mod etcd;
 mod found;
@@ -13,31 +13,31 @@ use std::net::SocketAddr;
 
 pub use found::Found;
 
-/// Most addresses that one round of discovery takes up; the rest is left for later rounds.
+/// Maximum addresses per discovery round. The rest are left for later rounds.
 const ADDRESSES_MAX: usize = 64;
 
-/// How a broker finds its peers. It may find itself among them: that is noticed and left alone.
+/// How a broker discovers its peers. Its own address is detected and ignored.
 #[derive(Debug, Clone)]
 pub enum Discovery {
     /// `host:port` of every broker of the cluster.
     Static {
-        /// Each is resolved anew at every round, so a name may change its address.
+        /// Resolved again in every round, so addresses may change.
         peers: Vec<String>,
     },
-    /// Every address behind one name, as a headless Kubernetes Service has.
+    /// All addresses of one DNS name, such as a headless Service.
     Dns {
         /// The name.
         host: String,
         /// The peers' port, the same for all.
         port: u16,
     },
-    /// What a task watches over.
+    /// Addresses supplied by a watch task.
     Watched(Found),
 }
 
 impl Discovery {
-    /// One round: every address known now. Names that don't resolve are returned beside them with
-    /// the reason; a broker that has not started yet is nothing unusual.
+    /// Runs one discovery round. Also returns the unresolved names with their errors, which are
+    /// normal for brokers that have not started yet.
     pub async fn resolve(&mut self) -> (BTreeSet<SocketAddr>, Vec<(String, String)>) {
         let mut unresolved = Vec::new();
         let targets: Vec<String> = match self {
@@ -52,8 +52,8 @@ impl Discovery {
         let mut addresses = BTreeSet::new();
         for target in &targets {
             match tokio::net::lookup_host(target.as_str()).await {
-                // A name may have an IPv4 and an IPv6 address; the second one found to be the
-                // same node is dropped by the handshake.
+                // A name may have both an IPv4 and an IPv6 address. The duplicate link is dropped
+                // after the handshake.
                 Ok(found) => addresses.extend(found.take(ADDRESSES_MAX)),
                 Err(error) => unresolved.push((target.clone(), error.to_string())),
             }
@@ -64,7 +64,7 @@ impl Discovery {
         (addresses, unresolved)
     }
 
-    /// Waits until another round would find something else, as far as anybody tells.
+    /// Waits until the discovery source reports a change, if it can report any.
     pub async fn changed(&mut self) {
         match self {
             Self::Watched(found) => found.changed().await,

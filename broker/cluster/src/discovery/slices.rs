@@ -1,4 +1,4 @@
-//! EndpointSlices as far as they matter here, and what a watch says of them. Pure.
+//! Parses EndpointSlice lists and watch events. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -38,27 +38,27 @@ struct Event {
     object: serde_json::Value,
 }
 
-/// What the API server said can't be used.
+/// An unusable API server response.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SliceError {
-    #[error("the API server's answer can't be read: {0}")]
+    #[error("cannot parse the API server's response: {0}")]
     Malformed(String),
-    /// As when the version to watch from is gone.
+    /// For example, the watch's `resourceVersion` has expired.
     #[error("the watch ended: {0}")]
     Ended(String),
 }
 
-/// The slices of one Service. Also endpoints that are not ready count: a broker is ready only once it
-/// has found the others.
+/// The EndpointSlices of one Service. Unready endpoints are included, because a broker becomes
+/// ready only after finding its peers.
 #[derive(Debug, Default)]
 pub(super) struct Slices {
     addresses: BTreeMap<String, BTreeSet<IpAddr>>,
-    /// Version to watch from.
+    /// The `resourceVersion` to watch from.
     pub(super) version: String,
 }
 
 impl Slices {
-    /// All of them, from a list.
+    /// Parses a list response.
     pub(super) fn of_list(json: &[u8]) -> Result<Self, SliceError> {
         let list: List = serde_json::from_slice(json).map_err(malformed)?;
         let mut slices = Self { version: list.metadata.resource_version, ..Self::default() };
@@ -68,7 +68,7 @@ impl Slices {
         Ok(slices)
     }
 
-    /// Takes a line of a watch in.
+    /// Applies one watch event.
     pub(super) fn take(&mut self, json: &[u8]) -> Result<(), SliceError> {
         let Event { kind, object } = serde_json::from_slice(json).map_err(malformed)?;
         if kind == "ERROR" {
@@ -80,7 +80,7 @@ impl Slices {
         match kind.as_str() {
             "ADDED" | "MODIFIED" => self.put(slice),
             "DELETED" => drop(self.addresses.remove(&slice.metadata.name)),
-            // BOOKMARK: the version alone.
+            // A BOOKMARK only updates the version.
             _ => {}
         }
         Ok(())
@@ -89,7 +89,7 @@ impl Slices {
     fn put(&mut self, slice: Slice) {
         let endpoints = slice.endpoints.unwrap_or_default();
         let addresses = endpoints.into_iter().flat_map(|endpoint| endpoint.addresses);
-        // Of slices with names there are no addresses.
+        // FQDN slices contain no IP addresses.
         let addresses = addresses.filter_map(|address| address.parse().ok());
         self.addresses.insert(slice.metadata.name, addresses.collect());
     }

@@ -1,5 +1,5 @@
-//! The gate for messages that no worker admits: those of rules, bridges and administrators, and the wills
-//! and delayed messages of the replicated state.
+//! Validates messages that bypass the workers: those from rules, bridges and administrators, and
+//! wills and delayed messages from the replicated state.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,23 +18,23 @@ use openraft::AsyncRuntime;
 use super::{BATCH_BYTES, Feeds, accepted, published};
 use crate::{Environment, WallClock};
 
-/// Due messages that are judged and proposed together.
+/// Batch size for validating and proposing wills and delayed messages.
 const DUE_AT_ONCE: usize = 1_024;
 
-/// Wait before due messages are judged again, after a failure.
+/// Retry delay after a failed batch.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Decides about a message with this stamp. `None`: it passes as it is. It may wait for an extension.
+/// Validates a message; `None` means accepted unchanged. May wait for an extension.
 pub type Judge = Box<dyn FnMut(&Arrival<'_>, &Stamp) -> Option<Box<Decision>>>;
 
-/// Gives a judge with all schemas and extensions that this broker has applied; `None` if there are none.
-/// It fails with [`FeedError::Compiling`] until they are compiled.
+/// Creates a validator for the applied schemas and extensions; `None` if there are none. Fails with
+/// [`FeedError::Compiling`] until they are compiled.
 pub type Gates = Arc<dyn Fn() -> Result<Option<Judge>, FeedError> + Send + Sync>;
 
-/// What the gate has made of a message that does not simply pass.
+/// The validation result of a message that is not simply accepted.
 pub(super) struct Judged {
     decision: Box<Decision>,
-    /// The copies for review, and the events. An event names no feed.
+    /// Review copies and failure events. Events have no target feed.
     notes: Vec<Publication>,
 }
 
@@ -44,7 +44,7 @@ impl Judged {
         self.decision.verdict == Verdict::Pass
     }
 
-    /// What is published in its place, and after it.
+    /// The replacement messages and follow-up messages.
     fn others(&self) -> impl Iterator<Item = &Message> {
         let changed = match &self.decision.verdict {
             Verdict::Changed(message) => Some(message),
@@ -64,11 +64,11 @@ impl Judged {
     }
 }
 
-/// How the answer to a publication is found.
+/// The source of a publication's result.
 pub(super) enum Answer {
-    /// It is the outcome at this place. A diverted or flagged message has its own answer for success.
+    /// The outcome at this index. A diverted or flagged message overrides the success value.
     At(usize, Option<Accepted>),
-    /// The gate has ended it.
+    /// Validation stopped the message with this result.
     Given(Accepted),
 }
 
@@ -109,14 +109,14 @@ impl Answer {
 }
 
 impl<E: Environment> Feeds<E> {
-    /// Has every message for subscribers pass a gate, on the thread that publishes it.
+    /// Validates every message for subscribers on the publishing thread.
     #[must_use]
     pub fn with_gates(mut self, gates: Gates) -> Self {
         self.gates = Some(gates);
         self
     }
 
-    /// One answer for each message; `None` if it passes as it is, or is not to be judged.
+    /// Returns one result per message; `None` if it is accepted unchanged or exempt.
     pub(super) fn judge<'a>(
         &self,
         messages: impl Iterator<Item = Option<(&'a Stamp, &'a Message)>> + Clone,
@@ -148,7 +148,7 @@ impl<E: Environment> Feeds<E> {
             if let Some((feed, stamp)) = failure.review(stamp) {
                 notes.push(Publication { feed: Some(feed), stamp, message: message.clone() });
             }
-            // The event keeps the hops, which end a loop through a rule that republishes it.
+            // The event keeps the hop count, which breaks loops through a republishing rule.
             if self.store.feeds().want(FAILURE_TOPIC)
                 && let Some(message) = failure.event(stamp, Some(&publish))
             {
@@ -158,8 +158,7 @@ impl<E: Environment> Feeds<E> {
         Some(Judged { decision, notes })
     }
 
-    /// Gives the due wills and delayed messages of the state their verdicts, whenever this broker leads.
-    /// It runs until it is dropped.
+    /// Validates due wills and delayed messages while this broker is leader. Runs until dropped.
     pub async fn judge_due(self) {
         let mut leadership = self.meta.leadership();
         loop {
@@ -167,11 +166,11 @@ impl<E: Environment> Feeds<E> {
             if leadership.borrow_and_update().leader != Some(self.meta.node_id()) {
                 drop(due);
                 if leadership.changed().await.is_err() {
-                    // Whoever watches the meta group reports its end.
+                    // The task that monitors the Raft group reports its shutdown.
                     return std::future::pending().await;
                 }
             } else if let Err(error) = self.settle(due).await {
-                tracing::debug!(%error, "due messages have no verdict yet");
+                tracing::debug!(%error, "cannot validate wills and delayed messages yet");
                 E::Runtime::sleep(RETRY_PAUSE).await;
             }
         }
@@ -198,7 +197,7 @@ impl<E: Environment> Feeds<E> {
         let outcomes = self.propose_operations(operations, Reach::AppliedHere).await?;
         for (number, place) in numbers.into_iter().zip(places) {
             if outcomes.get(place) == Some(&OperationOutcome::Malformed) {
-                tracing::warn!("a due message is dropped, because the gate made it too large");
+                tracing::warn!("dropped a will or delayed message: too large after transformation");
                 let dropped = Operation::Judged { number, is_passed: false, others: Vec::new() };
                 self.propose_operations(vec![dropped], Reach::AppliedHere).await?;
             }

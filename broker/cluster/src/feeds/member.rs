@@ -1,4 +1,4 @@
-//! This broker's membership in one feed.
+//! This broker's membership in one integration queue (feed).
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -18,17 +18,17 @@ use super::{Feeds, removals};
 use crate::{Environment, Process, WallClock, spawn};
 use broker_process::sync::lock;
 
-/// A member gives up when its copy of the state has been unconfirmed for this long. That outlasts an
-/// election, and ends before the leader gives the messages to another member.
+/// A member stops when its replica has been unconfirmed for this long: longer than an election, but
+/// before the leader reassigns its messages.
 const CUT_OFF_MILLIS: u64 = 3_000;
 
-/// How often a waiting member of a cluster checks that.
+/// Interval at which an idle member checks for that timeout.
 const CUT_OFF_CHECK: Duration = Duration::from_millis(500);
 
-/// Wait before a failed proposal is repeated.
+/// Retry delay after a failed proposal.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// A membership. When it is dropped, its acknowledgements are committed and then it ends.
+/// A feed membership. On drop, it commits its acknowledgements and then leaves.
 pub struct Member<E: Environment = Process> {
     feeds: Feeds<E>,
     feed: String,
@@ -36,15 +36,15 @@ pub struct Member<E: Environment = Process> {
     joined_at: Millis,
     cursor: Mutex<FeedCursor>,
     changes: Arc<Changes>,
-    /// Numbers that wait for their commit. They are still in the feed, whose limits bound them.
+    /// Acknowledged message numbers awaiting commit. Bounded by the feed's limits.
     acknowledged: Arc<Mutex<Vec<u64>>>,
-    /// Wakes the task that commits them, and ends it when dropped.
+    /// Wakes the commit task, and stops it when dropped.
     commit: mpsc::Sender<()>,
     /// Closed when that task has ended.
     left: oneshot::Receiver<()>,
 }
 
-/// Passes the state's wake-up on to all futures of a member.
+/// Forwards state change notifications to all of a member's futures.
 #[derive(Default)]
 struct Changes(Notify);
 
@@ -55,11 +55,11 @@ impl Wake for Changes {
 }
 
 impl<E: Environment> Feeds<E> {
-    /// Makes this broker a member, in place of its earlier membership. Cancel-safe.
+    /// Joins the feed, replacing this broker's earlier membership. Cancel-safe.
     ///
     /// # Errors
-    /// `Lost` if the feed does not exist, `TooOld`, `Unavailable`. After the last one the caller must
-    /// try again, because messages may already wait for this broker.
+    /// `Lost` if the feed does not exist, `TooOld`, `Unavailable`. The caller must retry after
+    /// `Unavailable`, because messages may already be assigned to this broker.
     pub async fn join(&self, feed: &str) -> Result<Member<E>, FeedError> {
         let (answer, answered) = oneshot::channel();
         let joined = self.propose(vec![FeedOperation::Join { feed }], Reach::AppliedHere);
@@ -71,7 +71,7 @@ impl<E: Environment> Feeds<E> {
                 }
                 _ => Err(FeedError::Lost),
             });
-            // If nobody waits any more, the member is dropped and leaves.
+            // If the caller has cancelled, the member is dropped and leaves.
             let _ = answer.send(member);
         });
         answered.await.unwrap_or(Err(FeedError::Unavailable))
@@ -117,13 +117,13 @@ impl<E: Environment> Member<E> {
         member
     }
 
-    /// Ends the membership, and waits until that is committed. Without a leader it waits on.
+    /// Leaves the feed and waits for the commit, indefinitely if there is no leader.
     pub async fn leave(self) {
         drop(self.commit);
         let _ = self.left.await;
     }
 
-    /// This member's first message with a number above `after`. [`FeedMember::read`] still gives it.
+    /// Peeks at the first message after `after`. [`FeedMember::read`] still returns it.
     pub fn next_after(&self, after: u64) -> Option<Queued> {
         self.feeds.store.feeds().next_after(&self.feed, self.attachment, after).ok().flatten()
     }
@@ -138,7 +138,7 @@ impl<E: Environment> Member<E> {
         let (store, waker) = (&self.feeds.store, Waker::from(Arc::clone(&self.changes)));
         loop {
             let mut changed = pin!(self.changes.0.notified());
-            // Registered before the look, so that no wake-up is missed.
+            // Register before checking, so that no wake-up is missed.
             changed.as_mut().enable();
             let standing = store.feeds().watch(&self.feed, self.attachment, &waker);
             if standing == Standing::Gone || self.is_cut_off() {
@@ -183,7 +183,7 @@ impl<E: Environment> FeedMember for Member<E> {
     fn acknowledge(&self, numbers: &[u64]) {
         self.feeds.refill_reserve();
         lock(&self.acknowledged).extend_from_slice(numbers);
-        // If the channel is full, the task is about to look anyway.
+        // If the channel is full, a wake-up is already pending.
         let _ = self.commit.try_send(());
     }
 

@@ -1,4 +1,4 @@
-//! Feeds for the threads of rules and bridges: it reads this node's copy of the state, and proposes
+//! Integration queues (feeds) for rule and bridge threads: reads the local replica and proposes
 //! changes. IO. See ADR 14.
 
 mod gate;
@@ -29,17 +29,17 @@ use super::meta::{MetaGroup, ProposeError};
 use super::streams::Streams;
 use super::{Environment, Process, WallClock};
 
-/// Bytes of operations that are proposed together. A longer one is proposed alone.
+/// Maximum size of a batch of operations. A larger operation is proposed on its own.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Messages that one operation removes.
+/// Maximum messages removed per operation.
 const REMOVALS_MAX: usize = 16_384;
 
-/// Bytes that members may publish each time the disk is nearly full. Without them, one dead letter would
-/// stop the queue whose draining makes room. The log has four times as much left then.
+/// Bytes that members may publish per low-disk episode. Otherwise a single dead letter would block
+/// the queue whose draining frees space. The log still has four times this much.
 const RESERVE_BYTES: usize = 4 << 20;
 
-/// What a publication takes of the reserve beside its message and its note, about.
+/// Approximate overhead per publication that is charged to the reserve.
 const STAMP_BYTES: usize = 256;
 
 /// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
@@ -50,9 +50,9 @@ pub struct Feeds<E: Environment = Process> {
     clock: E::Clock,
     /// Runs the members' commits, which must outlast a member's own thread.
     runtime: Option<Handle>,
-    /// What is left of [`RESERVE_BYTES`].
+    /// The unused part of [`RESERVE_BYTES`].
     reserve: Arc<AtomicUsize>,
-    /// Whether a new filter leaves out retained messages whose publishers have lost the right.
+    /// Whether a new filter skips retained messages whose publishers are no longer authorised.
     checks_retained_source: bool,
     gates: Option<Gates>,
 }
@@ -86,8 +86,8 @@ impl<E: Environment> Feeds<E> {
         self
     }
 
-    /// Replaces the set of feeds by that of the records with this serial, unless a newer one is in
-    /// force. It writes nothing if nothing differs. Afterwards this broker queues by the new set.
+    /// Replaces the set of feeds with that of policy `serial`, unless a newer one is active. Writes
+    /// nothing if it is unchanged. On return, this broker uses the new set.
     ///
     /// # Errors
     /// `TooOld`, `Unavailable`, `TooLarge`.
@@ -103,7 +103,7 @@ impl<E: Environment> Feeds<E> {
         }
     }
 
-    /// This cluster's number in a ring of bridges; 0 before the first feed is declared.
+    /// This cluster's ID for bridge loop detection; 0 before the first feed is declared.
     #[must_use]
     pub fn site(&self) -> u64 {
         self.store.feeds().site()
@@ -115,13 +115,13 @@ impl<E: Environment> Feeds<E> {
         self.store.feeds().specs()
     }
 
-    /// How many feeds whose names start with `prefix` want messages of the topic.
+    /// Counts the feeds that match `topic` and whose names start with `prefix`.
     #[must_use]
     pub fn count_wanting(&self, prefix: &str, topic: &str) -> usize {
         self.store.feeds().count_wanting(prefix, topic)
     }
 
-    /// How far a feed is behind in the whole cluster; `None` if it does not exist.
+    /// A feed's cluster-wide lag; `None` if it does not exist.
     #[must_use]
     pub fn lag(&self, feed: &str) -> Option<FeedLag> {
         self.store.feeds().lag(feed)
@@ -143,8 +143,8 @@ impl<E: Environment> Feeds<E> {
         self.propose(removals(feed, numbers), Reach::AppliedHere).await.map(drop)
     }
 
-    /// Judges and proposes messages at once, in the order of the calls. The answer waits until they are
-    /// routed, so a member can't outrun the workers.
+    /// Validates and proposes messages immediately, in call order. Resolves once they are routed,
+    /// so that a member cannot outrun the workers.
     #[must_use]
     pub fn publish<'a>(
         &self,
@@ -175,7 +175,7 @@ impl<E: Environment> Feeds<E> {
         })
     }
 
-    /// Whether the disk has room for these messages, if need be in the reserve.
+    /// Whether there is disk space for these messages, using the reserve if necessary.
     fn take_room<'a>(
         &self,
         publications: &(impl Iterator<Item = &'a Publication> + Clone),
@@ -184,7 +184,7 @@ impl<E: Environment> Feeds<E> {
             return true;
         }
         let take = |left: usize, Publication { feed, stamp, message }: &Publication| {
-            // It drains no queue here, and can wait at the far side.
+            // An inbound bridge message drains no local queue, and can wait at the remote broker.
             let is_arrival = feed.is_none() && stamp.from_bridge;
             let bytes = message.bytes() + stamp.note.as_ref().map_or(0, String::len) + STAMP_BYTES;
             left.checked_sub(bytes).filter(|_| !is_arrival)
@@ -210,7 +210,7 @@ impl<E: Environment> Feeds<E> {
         self.propose_operations(operations.into_iter().map(Operation::Feed).collect(), reach)
     }
 
-    /// Queues operations at once. One that is too long for the log has the outcome `Malformed`.
+    /// Queues operations immediately. One too large for the log has the outcome `Malformed`.
     fn propose_operations(
         &self,
         operations: Vec<Operation<'_>>,
@@ -238,7 +238,7 @@ impl<E: Environment> Feeds<E> {
         }
     }
 
-    /// Reports a damaged file. The broker then stops, and finds the message again at its next start.
+    /// Reports a corrupt file. The broker then stops, and detects the damage again at startup.
     fn unreadable(&self, lost: &MessageLost) -> FeedError {
         self.store.messages().lost(lost);
         FeedError::Unreadable

@@ -1,4 +1,4 @@
-//! Retained messages for the filters of a feed.
+//! Queues the retained messages that match a feed's filters.
 
 use std::ops::ControlFlow;
 
@@ -13,7 +13,7 @@ use broker_core::topic::matches;
 use super::{BATCH_BYTES, Feeds};
 use crate::{Environment, WallClock};
 
-/// Topics that one step looks at, under the lock of the retained messages.
+/// Topics scanned per batch while holding the retained store's lock.
 const STEP_TOPICS: usize = 1_024;
 
 impl<E: Environment> Feeds<E> {

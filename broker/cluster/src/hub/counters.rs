@@ -1,10 +1,10 @@
-//! Numbers that the hub publishes and `/metrics` reads.
+//! Hub counters for `/metrics`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_core::types::Millis;
 
-/// What the hub has done since it started, and what it holds now.
+/// The hub's counters and gauges.
 #[derive(Debug, Default)]
 pub struct HubCounters {
     pub(super) forwarded_batches: AtomicU64,
@@ -25,22 +25,22 @@ pub struct HubCounters {
     pub(super) local_filters: AtomicU64,
     pub(super) peer_filters: AtomicU64,
     pub(super) messages_waiting: AtomicU64,
-    /// Times that the workers began to send all clients away.
+    /// Times that the workers started disconnecting all clients.
     pub(super) absences: AtomicU64,
-    /// When the hub last looked around, Unix milliseconds.
+    /// Time of the hub's last periodic check, in Unix milliseconds.
     pub(super) looked_at: AtomicU64,
 }
 
-/// A reading of [`HubCounters`].
+/// A snapshot of [`HubCounters`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct HubReading {
     /// Batches of messages sent to peers.
     pub forwarded_batches: u64,
-    /// Their bytes.
+    /// Bytes sent in those batches.
     pub forwarded_bytes: u64,
     /// Batches of messages received from peers.
     pub received_batches: u64,
-    /// Their bytes.
+    /// Bytes received in those batches.
     pub received_bytes: u64,
     /// Batches dropped because the peer has no link.
     pub dropped_no_link: u64,
@@ -48,27 +48,27 @@ pub struct HubReading {
     pub dropped_slow_peer: u64,
     /// Batches dropped because a worker's queue stayed full.
     pub dropped_slow_worker: u64,
-    /// Messages that sessions were too large to take along to another node.
+    /// Messages dropped from sessions that were too large to move to another node.
     pub dropped_in_handover: u64,
-    /// Sessions that moved without the messages that reached their old place meanwhile.
+    /// Sessions that moved without the backlog from their previous owner.
     pub handovers_incomplete: u64,
-    /// Frames of peers that could not be read.
+    /// Peer frames that could not be decoded.
     pub malformed_frames: u64,
     /// Times that a subscription was confirmed without a peer's acknowledgement.
     pub interest_given_up: u64,
-    /// Client Identifiers that this node's workers hold or wait for now.
+    /// Client IDs currently owned or requested by local workers.
     pub claims_known: u64,
-    /// Client Identifiers that this node knows as the arbiter now; 0 where it isn't.
+    /// Client IDs tracked by this node's arbiter; 0 unless it is leader.
     pub claims_arbitrated: u64,
     /// Connections refused because no arbiter answered.
     pub claims_unavailable: u64,
-    /// Connections refused because a newer one took the identifier first.
+    /// Connections refused because a newer one claimed the client ID first.
     pub claims_superseded: u64,
-    /// Filters of this node's own sessions now.
+    /// Current filters of local sessions.
     pub local_filters: u64,
-    /// Filters of the peers, as known here, now.
+    /// Current filters advertised by peers.
     pub peer_filters: u64,
-    /// Messages that wait for room in the workers' queues now.
+    /// Messages currently waiting for space in worker queues.
     pub messages_waiting: u64,
 }
 
@@ -89,7 +89,7 @@ impl HubCounters {
         Millis(self.looked_at.load(Ordering::Relaxed))
     }
 
-    /// Reads everything; the parts may be of slightly different moments.
+    /// Reads all counters, not atomically.
     #[must_use]
     pub fn read(&self) -> HubReading {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);

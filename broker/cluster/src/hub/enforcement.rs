@@ -1,4 +1,4 @@
-//! The policy that every worker enforces. Pure but for the channel that tells it.
+//! Tracks the policy revision that all workers enforce. Pure except for its watch channel.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::threads::WorkerId;
 
-/// Follows the policies sent to the workers until all enforce them.
+/// Tracks each policy sent to the workers until all of them enforce it.
 #[derive(Debug)]
 pub(super) struct Enforcement {
     /// Serials and revisions that some worker doesn't enforce yet, oldest first.
@@ -33,12 +33,12 @@ impl Enforcement {
         self.workers.iter().copied().min().flatten()
     }
 
-    /// The policy is on its way to every worker.
+    /// Records that a policy was sent to every worker.
     pub(super) fn sent(&mut self, serial: u64, revision: Revision) {
         self.sent.push_back((serial, revision));
     }
 
-    /// A worker enforces the policy.
+    /// Records that a worker enforces a policy.
     pub(super) fn enforced(&mut self, worker: WorkerId, serial: u64) {
         let Some(own) = self.workers.get_mut(usize::from(worker.0)) else { return };
         *own = Some(serial);

@@ -1,9 +1,9 @@
-//! The hub: what one broker's workers and its peers have to agree on.
+//! The hub, which coordinates a broker's workers with each other and with its peers.
 //!
-//! Layer: above the cluster side and the node's messages, below the admin API. IO, on the cluster
-//! thread. The rules are `broker_core`'s (claims, interest); the hub carries their messages: from
-//! and to the workers by bounded queues, from and to the peers by the links, and follows the meta
-//! group's leadership and policy. It also decides whether clients may come in.
+//! Layer: above Raft and inter-thread messages, below the admin API. IO, on the cluster thread.
+//! `broker_core` implements client ID claims and subscription interest. The hub carries their
+//! messages over bounded worker queues and peer links, tracks Raft leadership and the policy, and
+//! decides whether the broker accepts clients.
 
 mod core;
 mod counters;
@@ -30,27 +30,27 @@ use crate::meta::MetaGroup;
 use crate::threads::{GateHandle, ToHub, WorkerHandle};
 use crate::{Environment, Process, WallClock};
 
-/// What the hub works with.
+/// The hub's dependencies.
 pub struct HubParts<E: Environment = Process> {
     /// The configuration.
     pub config: Arc<Config>,
-    /// False for a broker that stands alone.
+    /// False for a stand-alone broker.
     pub has_cluster: bool,
-    /// The peers; not started yet, so that no frame is missed.
+    /// The peer links; not started yet, so that no frame is missed.
     pub links: E::Links,
-    /// Consensus.
+    /// The Raft group.
     pub meta: MetaGroup<E>,
     /// The process's clock.
     pub clock: E::Clock,
-    /// The workers, by their numbers.
+    /// The workers, indexed by ID.
     pub workers: Arc<[WorkerHandle]>,
-    /// Where the workers' messages arrive.
+    /// Receives the workers' messages.
     pub queue: mpsc::Receiver<ToHub>,
     /// Opened and closed by the hub.
     pub gate: GateHandle,
 }
 
-/// How the other threads reach the hub. Cheap to clone.
+/// A handle to the hub for other threads. Cheap to clone.
 #[derive(Clone)]
 pub struct Hub<E: Environment = Process> {
     enforced: watch::Receiver<Option<Revision>>,
@@ -59,54 +59,54 @@ pub struct Hub<E: Environment = Process> {
     clock: E::Clock,
 }
 
-/// Clients are moved away, and none let in.
+/// A drain request: disconnect existing clients and accept no new ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Drain {
-    /// At most so many a second, over all workers.
+    /// Maximum rate, across all workers.
     pub clients_per_second: u32,
-    /// Where MQTT 5.0 clients are sent; `None`: where the configuration says.
+    /// Server Reference for MQTT 5.0 clients; `None` uses the configured value.
     pub server_reference: Option<Arc<str>>,
-    /// Who has asked for it.
+    /// The requester.
     pub requested_by: Option<Arc<str>>,
 }
 
-/// Silence of the hub, in milliseconds, after which its thread is taken to be stuck. Far above its
-/// interval, as a snapshot of the state may hold the thread up.
+/// Inactivity in milliseconds after which the hub counts as stuck. Far above its check interval,
+/// because a state snapshot may block the thread.
 const SILENT_MILLIS_MAX: u64 = 10_000;
 
 impl<E: Environment> Hub<E> {
-    /// Starts the hub on the current runtime, which must be the links'. It ends when all workers
-    /// have.
+    /// Starts the hub on the current runtime, which must also run the links. It stops after the
+    /// last worker.
     #[must_use]
     pub fn start(parts: HubParts<E>) -> Self {
         run::start(parts)
     }
 
-    /// The policy revision that every worker enforces, and its changes; `None` before the first.
+    /// Watches the policy revision that all workers enforce; `None` before the first.
     #[must_use]
     pub fn enforced(&self) -> watch::Receiver<Option<Revision>> {
         self.enforced.clone()
     }
 
-    /// Set to drain the broker, or to change how; `None` ends it.
+    /// Starts or updates a drain; `None` ends it.
     #[must_use]
     pub const fn drain(&self) -> &watch::Sender<Option<Drain>> {
         &self.drain
     }
 
-    /// How often the broker has begun to send all its clients away, drained or fenced.
+    /// Times that draining or fencing has started to disconnect all clients.
     #[must_use]
     pub fn absences(&self) -> u64 {
         self.counters.absences.load(std::sync::atomic::Ordering::Relaxed)
     }
 
-    /// Whether the hub's thread has given a sign of life of late.
+    /// Whether the hub's thread was active recently.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.clock.now().since(self.counters.looked_at()) < SILENT_MILLIS_MAX
     }
 
-    /// Numbers for `/metrics`.
+    /// Counters for `/metrics`.
     #[must_use]
     pub fn read(&self) -> HubReading {
         self.counters.read()

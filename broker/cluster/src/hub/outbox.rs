@@ -1,5 +1,5 @@
-//! What waits for room in the workers' queues. The hub never waits itself: it must go on taking
-//! frames, and a worker that is stuck must not hold the others up.
+//! Overflow buffers for worker queues. The hub never blocks: it must keep receiving frames, and a
+//! stuck worker must not delay the others.
 
 use std::collections::VecDeque;
 
@@ -7,19 +7,18 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 
 use crate::threads::{ToWorker, WorkerHandle};
 
-/// Messages waiting for one worker above which messages of peers for it are dropped.
+/// Outbox length above which peer messages for the worker are dropped.
 const DELIVERIES_WAITING_MAX: usize = 4_096;
 
-/// Messages waiting for one worker above which the hub takes nothing more from the workers, so
-/// that whoever causes the messages is slowed down.
+/// Outbox length above which the hub stops reading from workers, to apply backpressure.
 const WAITING_MAX: usize = 16_384;
 
-/// The queue to one worker, and what has no room in it.
+/// A worker's queue and its overflow buffer.
 #[derive(Debug)]
 pub(super) struct Outbox {
     inbox: mpsc::Sender<ToWorker>,
     waiting: VecDeque<ToWorker>,
-    /// Whether somebody waits for room already.
+    /// Whether a flush task is running.
     is_flushing: bool,
 }
 
@@ -28,15 +27,14 @@ impl Outbox {
         Self { inbox: worker.inbox.clone(), waiting: VecDeque::new(), is_flushing: false }
     }
 
-    /// Queues a message. True when it has to wait and nobody waits for room yet: the caller is
-    /// then to see to that.
+    /// Queues a message. Returns true if the caller must start a flush task.
     #[must_use]
     pub(super) fn push(&mut self, message: ToWorker) -> bool {
         if self.waiting.is_empty() {
             match self.inbox.try_send(message) {
                 Ok(()) => return false,
                 Err(TrySendError::Full(message)) => self.waiting.push_back(message),
-                // The worker has ended; the process is about to.
+                // The worker has stopped, and the process is about to.
                 Err(TrySendError::Closed(_)) => return false,
             }
         } else {
@@ -50,7 +48,7 @@ impl Outbox {
         self.waiting.len() >= DELIVERIES_WAITING_MAX
     }
 
-    /// Whether the worker is so far behind that nothing more may be caused for it.
+    /// Whether the worker lags so far that the hub must apply backpressure.
     pub(super) fn is_stuck(&self) -> bool {
         self.waiting.len() >= WAITING_MAX
     }
@@ -59,12 +57,12 @@ impl Outbox {
         self.waiting.len()
     }
 
-    /// The queue, for who waits for room in it.
+    /// The worker's queue, for the flush task.
     pub(super) fn inbox(&self) -> mpsc::Sender<ToWorker> {
         self.inbox.clone()
     }
 
-    /// The next message to be put into the queue; with `None` the waiting is over.
+    /// Returns the next buffered message. `None` ends the flush.
     pub(super) fn pop(&mut self) -> Option<ToWorker> {
         let next = self.waiting.pop_front();
         self.is_flushing = next.is_some();

@@ -1,4 +1,4 @@
-//! The hub's side of its peers: how frames get to them and come from them, and which of them have left.
+//! The hub's peer transport, and tracking of departed members.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -10,13 +10,12 @@ use super::core::Core;
 use crate::{Environment, LinkEvent, PeerHandler, PeerLinks, Replier};
 use broker_process::sync::lock;
 
-/// Carries frames to peers. What one call after another hands over for the same node arrives in
-/// that order, or the link breaks.
+/// Sends frames to peers. Frames to a node arrive in order unless the link fails.
 pub(super) trait Carrier: Send {
-    /// Whether the node can read what this feature level adds.
+    /// Whether the node supports this feature level.
     fn knows(&self, node: NodeId, level: u16) -> bool;
 
-    /// Queues a frame; false when there is no way to the node.
+    /// Queues a frame; false if there is no link to the node.
     fn send(&self, node: NodeId, kind: u8, body: &[u8]) -> bool;
 
     /// Whether more may be queued for the node without the risk of closing its link.
@@ -26,7 +25,7 @@ pub(super) trait Carrier: Send {
     fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried;
 }
 
-/// What became of a frame that may be dropped.
+/// The result of sending a droppable frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Carried {
     Queued,
@@ -57,7 +56,7 @@ impl<L: PeerLinks> Carrier for L {
     }
 }
 
-/// Hands frames and events of the links to the core.
+/// Passes frames and link events to the core.
 pub(super) struct HubService<E: Environment> {
     pub(super) core: Arc<Mutex<Core<E>>>,
 }
@@ -78,16 +77,16 @@ impl<E: Environment> PeerHandler for HubService<E> {
     }
 }
 
-/// The members as they were last seen, and who is on the way out.
+/// The last known members, and the nodes that are leaving.
 #[derive(Debug, Default)]
 pub(super) struct Departures {
     members: BTreeSet<NodeId>,
-    /// No members any more, but still linked: they may have clients, which are to be taken over.
+    /// Former members that are still connected, and may have sessions to take over.
     leaving: BTreeSet<NodeId>,
 }
 
 impl Departures {
-    /// Takes the members in; returns who has left and has no link to here any more, each once.
+    /// Updates the members. Returns each former member once, after its inbound link has closed.
     pub(super) fn gone(
         &mut self,
         members: BTreeSet<NodeId>,

@@ -1,4 +1,4 @@
-//! Whether clients may come in, and whether those that are in must go. Pure.
+//! Decides whether the broker accepts clients, and whether it must fence itself. Pure.
 
 use broker_config::PartitionPolicy;
 use broker_core::types::Millis;
@@ -6,70 +6,68 @@ use broker_core::types::Millis;
 use crate::meta::{LEADERLESS_MILLIS_MAX, MetaPhase, MetaRole};
 use crate::threads::GateState;
 
-/// How long a node that has served goes on while it hears a leader, but never has all applied that
-/// it knows to be committed, in milliseconds. Under load a look often finds the last entry not
-/// applied yet; one that is behind for so long can't keep up.
+/// How long a serving node may continuously lag the commit index while in contact with a leader, in
+/// milliseconds. Brief lag is normal under load.
 const BEHIND_MILLIS_MAX: u64 = 30_000;
 
-/// How long a node that could let clients in waits to reach the other members, in milliseconds. A member
-/// that is not reached by then counts as gone, and so do its subscriptions.
+/// How long an otherwise ready node waits for the other members, in milliseconds. Members not
+/// reached by then count as down, and their subscriptions are ignored.
 const INTEREST_MILLIS_MAX: u64 = 3_000;
 
-/// What is looked at.
+/// The inputs of a readiness decision.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Facts {
     pub(super) phase: MetaPhase,
     pub(super) role: MetaRole,
-    /// Whether a leader is heard, or this node leads with a quorum.
+    /// Whether this node is in contact with a leader, or is leader with a quorum.
     pub(super) hears_leader: bool,
-    /// Whether the cluster has further members.
+    /// Whether the cluster has other members.
     pub(super) has_others: bool,
     pub(super) is_draining: bool,
     /// Whether every worker enforces the newest policy that this node has applied.
     pub(super) is_policy_enforced: bool,
-    /// Whether it is known what the sessions of all other members want to hear.
+    /// Whether the subscription interest of all other members has been received.
     pub(super) is_interest_known: bool,
-    /// Whether a member is reached, and has not told that yet.
+    /// Whether a reachable member has yet to send its interest.
     pub(super) is_interest_awaited: bool,
-    /// Whether a member is telling what its sessions want to hear, and none of that is known yet.
+    /// Whether a member's initial interest transfer is still in progress.
     pub(super) is_interest_coming: bool,
-    /// Whether this node has applied what was committed when it last woke from a freeze.
+    /// Whether this node has caught up since its last process freeze.
     pub(super) has_made_up: bool,
-    /// Whether identifiers can be claimed: there is a way to the leader, or this one is followed.
+    /// Whether client IDs can be claimed: the leader is reachable, or this leader has a quorum.
     pub(super) has_arbiter: bool,
-    /// Whether this node has applied what was committed when it last heard a leader again: what
-    /// durable sessions want.
+    /// Whether this node has caught up on durable subscriptions since it regained a leader.
     pub(super) is_state_current: bool,
 }
 
-/// What follows.
+/// The readiness decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub(super) gate: GateState,
-    /// The clients that are in must go: this node may not speak for the cluster.
+    /// The node must disconnect its clients, because it cannot act for the cluster.
     pub(super) is_fenced: bool,
-    /// No leader is heard, and clients are served all the same.
+    /// The node serves clients without a leader.
     pub(super) is_alone: bool,
 }
 
-/// Remembers since when the cluster has not been heard.
+/// Readiness state, including when contact with the cluster was lost.
 #[derive(Debug)]
 pub(super) struct Readiness {
     policy: PartitionPolicy,
     has_served: bool,
-    /// It has served, and belongs to the cluster no more.
+    /// The node was serving, and is no longer a member.
     is_expelled: bool,
-    /// Since when no leader is heard, or since when one was heard last and it fenced itself.
+    /// When contact with the leader was lost. Kept while a fenced node catches up.
     lost_since: Option<Millis>,
-    /// When it last had everything applied, while it serves.
+    /// When the serving node was last fully caught up.
     served_at: Millis,
-    /// Since when clients could come in, were it not for the others' interest.
+    /// When the node became ready except for its peers' subscription interest.
     waits_since: Option<Millis>,
     is_open: bool,
-    /// Until when the last verdict holds.
+    /// When the last decision expires.
     lease_end: Millis,
     judged_at: Millis,
-    /// It was frozen, and may not have the newest rights yet.
+    /// The process was frozen, so its access policy may be stale.
     is_waking: bool,
 }
 
@@ -101,13 +99,13 @@ impl Readiness {
         verdict
     }
 
-    /// Until when workers may go on by the last verdict.
+    /// The time until which workers may rely on the last decision.
     pub(super) const fn lease_end(&self) -> Millis {
         self.lease_end
     }
 
-    /// Whether nothing was judged for so long that the others may have changed rights without this node.
-    /// It is then fenced until it [has made up](Facts::has_made_up). Ask before each verdict.
+    /// Detects a freeze long enough for the access policy to have changed without this node. It is
+    /// then fenced until it [has caught up](Facts::has_made_up). Call before each decision.
     pub(super) fn wakes(&mut self, now: Millis) -> bool {
         let was_frozen = now.since(self.judged_at) >= LEADERLESS_MILLIS_MAX;
         self.is_waking |= was_frozen;
@@ -133,7 +131,7 @@ impl Readiness {
         if facts.is_draining {
             return closed("the broker is being drained", false);
         }
-        // A broker that has just caught up must not admit clients by the rules that it started with.
+        // A broker that has just caught up must not admit clients under its startup policy.
         if !self.is_open && !facts.is_policy_enforced {
             return closed("not every worker enforces the policy yet", false);
         }
@@ -143,16 +141,16 @@ impl Readiness {
         if !self.is_open && !is_alone && !facts.has_arbiter {
             return closed("this broker has no link to the leader yet", false);
         }
-        // Who is let in may publish at once: to sessions elsewhere, too.
+        // A new client may immediately publish to sessions on other brokers.
         let since = *self.waits_since.get_or_insert(now);
         let has_waited = now.since(since) >= INTEREST_MILLIS_MAX && !facts.is_interest_awaited;
         if !facts.is_interest_coming && (self.is_open || facts.is_interest_known || has_waited) {
             return Verdict { gate: GateState::Open, is_fenced: false, is_alone };
         }
-        closed("waiting to hear what the other brokers' clients subscribe to", false)
+        closed("waiting to learn which topics the other brokers' clients subscribe to", false)
     }
 
-    /// Whether this node may speak for the cluster; true: it serves without it.
+    /// Checks that this node may act for the cluster. `Ok(true)` means serving without a leader.
     fn cluster(&mut self, now: Millis, facts: Facts) -> Result<bool, Verdict> {
         match (facts.phase, facts.role) {
             (MetaPhase::Uninitialised, _) => Err(self.expel(
@@ -174,14 +172,14 @@ impl Readiness {
         }
     }
 
-    /// The same for a node that has served and has not applied the newest, or hears no leader.
+    /// Handles a previously serving node that is lagging or has lost the leader.
     fn without_the_newest(&mut self, now: Millis, hears_leader: bool) -> Result<bool, Verdict> {
         let was_lost = |since: Millis| now.since(since) >= LEADERLESS_MILLIS_MAX;
         if hears_leader && !self.lost_since.is_some_and(was_lost) {
             self.lost_since = None;
             return match now.since(self.served_at) < BEHIND_MILLIS_MAX {
                 true => Ok(false),
-                false => Err(closed("this broker can't keep up with the cluster's log", true)),
+                false => Err(closed("this broker cannot keep up with the Raft log", true)),
             };
         }
         if !was_lost(*self.lost_since.get_or_insert(now)) {
@@ -190,17 +188,18 @@ impl Readiness {
         match (self.policy, hears_leader) {
             (PartitionPolicy::Serve, _) => Ok(true),
             (PartitionPolicy::Fence, false) => {
-                let reason = "no leader is heard, so this broker is fenced (partition_policy)";
+                let reason = "no leader is reachable, so this broker is fenced (partition_policy)";
                 Err(closed(reason, true))
             }
             (PartitionPolicy::Fence, true) => {
-                let reason = "this broker hears a leader again, and catches up with the cluster";
+                let reason =
+                    "this broker has reached a leader again and is catching up with the cluster";
                 Err(closed(reason, true))
             }
         }
     }
 
-    /// Belonging to no cluster: whoever is in must go, and waiting for a leader is no excuse.
+    /// Handles a non-member: its clients are disconnected without a grace period.
     fn expel(&mut self, reason: &str) -> Verdict {
         self.is_expelled |= std::mem::take(&mut self.has_served);
         self.lost_since = None;
@@ -280,7 +279,7 @@ mod tests {
         assert_eq!(readiness.judge(Millis(42_499), LOST).gate, GateState::Open);
         assert!(readiness.judge(Millis(42_500), LOST).is_fenced);
         let catching_up = readiness.judge(Millis(43_000), BEHIND);
-        assert!(catching_up.is_fenced && reason(&catching_up).contains("catches up"));
+        assert!(catching_up.is_fenced && reason(&catching_up).contains("catching up"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The hub's task: waits for workers, leadership, policy, timers, and hands them to the core.
+//! The hub's event loop: passes worker messages, leadership, policy and timers to the core.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,24 +26,22 @@ use crate::{Environment, FrameKind, PeerLinks, WallClock, spawn};
 use broker_process::sync::lock;
 use broker_process::wakes::gathered;
 
-/// Messages of workers taken in one go, so that frames of peers have their turn.
+/// Maximum worker messages per batch, so that peer frames are not starved.
 const BATCH_MESSAGES_MAX: usize = 256;
 
-/// How often what has no event of its own is looked at: readiness, the leader's quorum.
+/// Polling interval for readiness and the leader's quorum.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The same for a broker that stands alone and lets clients in: only a thread that is stuck could be
-/// found out.
+/// Polling interval on a ready stand-alone broker, where it only detects a stuck thread.
 const LOOK_INTERVAL_ALONE: Duration = Duration::from_secs(2);
 
-/// Silence of the quorum after which a leader grants nothing: one that is replaced is replaced
-/// after this at the earliest.
+/// Time without a quorum after which a leader grants no claims. It cannot be deposed sooner.
 const QUORUM_SILENT_MAX: Duration = Duration::from_millis(900);
 
-/// Longest time slept without a look at the clock: a day.
+/// Maximum sleep before rechecking the clock: one day.
 const SLEEP_MILLIS_MAX: u64 = 24 * 3_600_000;
 
-/// Clients that a fenced node disconnects a second, each worker.
+/// Disconnection rate per worker on a fenced node.
 const FENCE_CLIENTS_PER_SECOND: u32 = 10_000;
 
 pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
@@ -94,7 +92,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
 struct HubTask<E: Environment> {
     core: Arc<Mutex<Core<E>>>,
     clock: E::Clock,
-    /// Each proposal holds it, and a copy of the handle itself has dozens of parts.
+    /// In an `Arc`, because each proposal needs it and the handle has dozens of fields.
     meta: Arc<MetaGroup<E>>,
     has_cluster: bool,
     queue: mpsc::Receiver<ToHub>,
@@ -104,15 +102,15 @@ struct HubTask<E: Environment> {
     drain: watch::Receiver<Option<Drain>>,
     is_fenced: bool,
     is_alone: bool,
-    /// Until it is looked again at what has no event of its own.
+    /// The current polling interval.
     look_interval: Duration,
     currency: Currency,
     workers: Arc<[WorkerHandle]>,
-    /// Closed when this node has applied what it missed in its last freeze.
+    /// Closed once this node has caught up after its last freeze.
     making_up: Option<oneshot::Sender<()>>,
-    /// What the workers were told last: clients that each moves away a second, and where to.
+    /// The drain rate and Server Reference last sent to the workers.
     told: (u32, Option<Arc<str>>),
-    /// Changes of filters and claims since the task last let others run for their sake.
+    /// Filter and claim changes since the task last yielded for them.
     filters_taken: usize,
 }
 
@@ -127,19 +125,19 @@ impl<E: Environment> HubTask<E> {
         let mut look = Box::pin(E::Runtime::sleep(Duration::ZERO));
         let mut batch = Vec::with_capacity(BATCH_MESSAGES_MAX);
         let events = self.meta.session_events();
-        // The workers have begun with this policy, or an older one; they report what they enforce.
+        // The workers started with this policy or an older one, and report which they enforce.
         policy.mark_changed();
         loop {
             let (due, takes) = {
                 let mut core = lock(&self.core);
                 (core.arm(), !core.is_backed_up())
             };
-            // What is always there to be taken comes last, so that it holds nothing else up.
+            // The busiest source comes last, so that it cannot starve the others.
             tokio::select! {
                 biased;
                 () = sleep_until::<E>(self.clock, due) => {
                     lock(&self.core).handle_timeout();
-                    // The next slice may be due already.
+                    // The next batch may already be due.
                     tokio::task::yield_now().await;
                 }
                 () = wake.notified() => {}
@@ -168,7 +166,7 @@ impl<E: Environment> HubTask<E> {
         }
     }
 
-    /// Lets the thread's other tasks run after each slice of changed filters and claims.
+    /// Yields after each batch of filter and claim changes.
     async fn take_in_slices(&mut self, batch: &mut Vec<ToHub>) {
         while let Some(count) = fill_slice(&mut self.filters_taken, batch) {
             self.take_in(batch.drain(..count));
@@ -181,7 +179,7 @@ impl<E: Environment> HubTask<E> {
         let core = &self.core;
         let rest = batch.filter_map(|message| match message {
             ToHub::Propose { worker, proposal, change } => {
-                // Queued here and now: what one worker proposes is committed in its order.
+                // Queue synchronously, so that a worker's proposals are committed in order.
                 let proposed = self.meta.propose(&Command::Retain(*change));
                 let core = Arc::downgrade(core);
                 spawn::<E>(async move {
@@ -210,7 +208,7 @@ impl<E: Environment> HubTask<E> {
         lock(core).handle_workers(rest);
     }
 
-    /// Looks at the group's leadership, and at whether a quorum still follows this node.
+    /// Checks Raft leadership, and whether this node still has a quorum.
     fn look(&self) {
         let leadership = *self.meta.leadership().borrow();
         let quorum = self.meta.status().quorum_acknowledged;
@@ -218,7 +216,7 @@ impl<E: Environment> HubTask<E> {
         lock(&self.core).set_leadership(leadership, is_quorum_fresh);
     }
 
-    /// Decides whether clients may come in.
+    /// Decides whether to accept clients.
     fn judge(&mut self) {
         self.look();
         if self.readiness.wakes(self.clock.now()) {
@@ -260,7 +258,7 @@ impl<E: Environment> HubTask<E> {
         self.look_interval =
             if is_settled && !self.has_cluster { LOOK_INTERVAL_ALONE } else { LOOK_INTERVAL };
         if let GateState::Closed { reason } = &verdict.gate {
-            tracing::debug!(reason, "clients are not let in");
+            tracing::debug!(reason, "not accepting clients");
         }
         self.meta.set_enforced(enforced, verdict.gate == GateState::Open);
         self.gate.set(verdict.gate);
@@ -272,25 +270,26 @@ impl<E: Environment> HubTask<E> {
 
             match verdict.is_alone {
                 true => tracing::warn!(
-                    "no leader is heard: this broker serves what needs no quorum (partition_policy)"
+                    "no leader is reachable: serving only operations that need no quorum \
+                     (partition_policy)"
                 ),
-                false => tracing::info!("this broker serves with the cluster again"),
+                false => tracing::info!("this broker has rejoined the cluster"),
             }
         }
         self.is_alone = verdict.is_alone;
         if verdict.is_fenced && !self.is_fenced {
-            tracing::warn!("this broker may not speak for the cluster: disconnecting its clients");
+            tracing::warn!("this broker is fenced: disconnecting its clients");
         }
         self.is_fenced = verdict.is_fenced;
         self.set_pace();
     }
 
-    /// Has the workers move their clients away, each at its share of the pace, or stop to.
+    /// Starts or stops draining, dividing the rate among the workers.
     fn set_pace(&mut self) {
         let workers = u32::try_from(self.workers.len()).unwrap_or(u32::MAX).max(1);
         let share = |pace: u32| pace.div_ceil(workers).max(1);
         let told = match &*self.drain.borrow() {
-            // They need the nearest other broker, whatever a drain says.
+            // Clients of a fenced node need the nearest broker, regardless of drain settings.
             _ if self.is_fenced => (FENCE_CLIENTS_PER_SECOND, None),
             Some(drain) => (share(drain.clients_per_second), drain.server_reference.clone()),
             None => (0, None),
@@ -311,8 +310,8 @@ impl<E: Environment> HubTask<E> {
     }
 }
 
-/// Adds the batch's changes of filters and claims to `taken`. If they fill a slice, gives the number of
-/// messages that do, and begins the next slice.
+/// Adds the batch's filter and claim changes to `taken`. At the limit, resets it and returns the
+/// number of messages to process before yielding.
 pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
     let last = batch.iter().position(|message| {
         match message {
@@ -326,7 +325,7 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
     Some(last + 1)
 }
 
-/// Applies all that is committed now. The sender is closed then.
+/// Catches up to the current commit index, then closes the returned sender.
 fn make_up<E: Environment>(meta: Arc<MetaGroup<E>>) -> oneshot::Sender<()> {
     let (sender, mut is_wanted) = oneshot::channel();
     spawn::<E>(async move {
@@ -343,14 +342,14 @@ fn commit_outcome(proposed: Result<Proposed, ProposeError>) -> CommitOutcome {
     match proposed.map(|proposed| proposed.outcome) {
         Ok(Outcome::Retained) => CommitOutcome::Committed,
         Ok(outcome) => {
-            tracing::debug!(?outcome, "a retained message is refused");
+            tracing::debug!(?outcome, "a retained message was rejected");
             match outcome {
                 Outcome::RetainRefused { .. } => CommitOutcome::Refused,
                 _ => CommitOutcome::Failed,
             }
         }
         Err(error) => {
-            tracing::debug!(%error, "a retained message is not committed");
+            tracing::debug!(%error, "cannot commit a retained message");
             CommitOutcome::Failed
         }
     }

@@ -1,4 +1,4 @@
-//! Durable sessions between the workers and the meta group.
+//! Relays durable session operations and events between the workers and the Raft group.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::threads::{ToWorker, WorkerId};
 use crate::{Environment, WallClock, spawn};
 use broker_process::sync::lock;
 
-/// Wait before the process is announced again.
+/// Retry delay for announcing this process.
 const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Messages that share one place in a worker's queue. With a place each, a few batches of rules would
-/// make the worker look so slow that the hub drops the messages of peers.
+/// Messages per worker queue slot. With one each, a few rule batches would make the worker appear
+/// so slow that the hub drops peer messages.
 const LIVE_AT_ONCE: usize = 16;
 
-/// What a worker is told of its operations, once they have come as far as it asked.
+/// Returns the outcome of a worker's operations once they have the requested `Reach`.
 pub(super) async fn outcome<E: Environment>(
     meta: &MetaGroup<E>,
     reach: Reach,
@@ -31,7 +31,7 @@ pub(super) async fn outcome<E: Environment>(
     let SessionsProposed { outcomes, log_index } = match proposed.await {
         Ok(proposed) => proposed,
         Err(error) => {
-            tracing::debug!(%error, "operations on sessions are not committed");
+            tracing::debug!(%error, "cannot commit session operations");
             return match error {
                 ProposeError::TimedOut => SessionsOutcome::Unknown,
                 ProposeError::Unavailable => SessionsOutcome::Unavailable,
@@ -40,7 +40,7 @@ pub(super) async fn outcome<E: Environment>(
         }
     };
     if reach >= Reach::AppliedHere {
-        // This future is large, and the task of a message doesn't need it.
+        // Boxed, because this future is large and a publish task does not need it.
         Box::pin(applied(meta, reach, log_index)).await;
     }
     SessionsOutcome::Applied(outcomes)
@@ -51,11 +51,11 @@ async fn applied<E: Environment>(meta: &MetaGroup<E>, reach: Reach, log_index: u
         Reach::AppliedEverywhere => meta.applied_everywhere(log_index).await,
         _ => meta.applied_here(log_index).await,
     }
-    // A client that comes back must not get its "online" ahead of its last connection's will.
+    // A reconnecting client's "online" message must not overtake its previous will.
     meta.wills_passed().await;
 }
 
-/// Tells the workers what applied entries ask of them.
+/// Dispatches the effects of applied entries to the workers.
 pub(super) fn tell_workers<E: Environment>(
     core: &Mutex<Core<E>>,
     meta: &MetaGroup<E>,
@@ -86,25 +86,25 @@ pub(super) fn tell_workers<E: Environment>(
     }
 }
 
-/// Whether this node's copy of the state is as of some moment after it last heard a leader again.
+/// Tracks whether the local replica has caught up since the node last regained a leader.
 ///
-/// It is, once a batch that this process proposed since then is applied here. The first one also
-/// ends what an earlier process of this node left: sessions that count as connected here, and wills.
+/// It has once a batch proposed since then is applied locally. The first batch also cleans up the
+/// attached sessions and wills of this node's previous process.
 pub(super) struct Currency {
     is_wanted: bool,
     was_serving: bool,
-    /// Each try has its own, so that a late end of an earlier one says nothing.
+    /// One channel per attempt, so that a late result from an earlier attempt is ignored.
     reached: watch::Receiver<bool>,
 }
 
 impl Currency {
-    /// Where `is_wanted` is false, nobody needs to know.
+    /// Tracking is disabled if `is_wanted` is false.
     pub(super) fn new(is_wanted: bool) -> Self {
         let (_, reached) = watch::channel(!is_wanted);
         Self { is_wanted, was_serving: false, reached }
     }
 
-    /// Looks whether a leader is heard again.
+    /// Checks whether contact with a leader has been regained.
     pub(super) fn follow<E: Environment>(
         &mut self,
         is_serving: bool,
@@ -124,10 +124,10 @@ impl Currency {
         *self.reached.borrow()
     }
 
-    /// Waits until the answer may have changed. Cancel-safe.
+    /// Waits until the state may have changed. Cancel-safe.
     pub(super) async fn changed(&mut self) {
         if self.reached.changed().await.is_err() {
-            // Whoever could change it has ended.
+            // The sender has been dropped.
             std::future::pending().await
         }
     }
@@ -142,11 +142,11 @@ async fn announce_process<E: Environment>(
         match meta.propose_sessions(clock.now(), Bytes::new()).await {
             Ok(proposed) => {
                 meta.applied_here(proposed.log_index).await;
-                // Another try may have taken this one's place.
+                // A newer attempt may have replaced this one.
                 let _ = reached.send(true);
                 return;
             }
-            Err(error) => tracing::debug!(%error, "this process is not announced yet"),
+            Err(error) => tracing::debug!(%error, "cannot announce this process yet"),
         }
         E::Runtime::sleep(ANNOUNCE_PAUSE).await;
     }

@@ -1,4 +1,4 @@
-//! Frames between hubs. Pure.
+//! The wire format of messages between hubs. Pure.
 
 use broker_core::claim::{Claim, FromArbiter, ToArbiter, ToPeer};
 use broker_core::forward::NUMBERS_LEVEL;
@@ -19,27 +19,26 @@ pub(super) const TO_ARBITER: u8 = FrameKind::HUB_FIRST + 2;
 pub(super) const FROM_ARBITER: u8 = FrameKind::HUB_FIRST + 3;
 /// A [`ToPeer`].
 pub(super) const TO_PEER: u8 = FrameKind::HUB_FIRST + 4;
-/// A part of the body of the next frame that is none of these. A session may be longer than a
-/// frame.
+/// A leading fragment of the next non-fragment frame. A session may exceed one frame.
 pub(super) const PART: u8 = FrameKind::HUB_FIRST + 5;
 
-/// A [`RestFrame`]; to nodes that know [`RESTS_LEVEL`] only.
+/// A [`RestFrame`]. Sent only to nodes that support [`RESTS_LEVEL`].
 pub(super) const REST: u8 = FrameKind::HUB_FIRST + 6;
 /// The last kind of the hub's frames.
 pub(super) const LAST: u8 = REST;
 
-/// Nodes that know this feature level keep what comes for a session that has moved, and hand it out.
+/// The feature level from which nodes buffer and serve the backlog of a moved session.
 pub(super) const RESTS_LEVEL: u16 = NUMBERS_LEVEL;
 
-/// What came to a node for a session that it had given away.
+/// Transfers the messages that reached a node after it handed a session over.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum RestFrame {
-    /// Asks for it.
+    /// Requests the backlog.
     Fetch {
-        /// The claim that the session was taken under.
+        /// The claim that took the session over.
         claim: Claim,
     },
-    /// Answers.
+    /// Returns the backlog.
     Fetched {
         /// The same claim.
         claim: Claim,
@@ -48,20 +47,19 @@ pub(super) enum RestFrame {
     },
 }
 
-/// Longest part.
+/// Maximum fragment size.
 pub(super) const PART_BYTES_MAX: usize = FRAME_BODY_BYTES_MAX / 2;
 
-/// Longest body put together from parts; a session's queue may be 64 MiB by default.
+/// Maximum reassembled size. A session's queue may reach 64 MiB by default.
 pub(super) const WHOLE_BYTES_MAX: usize = 256 << 20;
 
-/// Most bytes of messages that a session takes along to another node: half of what a link holds
-/// unsent before it is closed.
+/// Maximum message bytes in a session handover: half of a link's send buffer limit.
 pub(super) const SESSION_BYTES_MAX: usize = 32 << 20;
 
-/// A session as it travels.
+/// A session in transit.
 pub(super) type Session = Box<SessionState>;
 
-/// What a peer's hub says about claims and interest.
+/// A peer hub's message about client ID claims or subscription interest.
 #[derive(Debug)]
 pub(super) enum PeerMessage {
     Interest(InterestMessage),

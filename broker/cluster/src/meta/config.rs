@@ -1,4 +1,4 @@
-//! How the meta group is set up, and why it may not start.
+//! Raft configuration and startup errors.
 
 use std::time::Duration;
 
@@ -8,52 +8,50 @@ use openraft::{Config, SnapshotPolicy};
 
 use crate::storage::{DataDirectoryError, LogError, SegmentDamaged, SnapshotError};
 
-/// How the group runs.
+/// The Raft group's configuration.
 #[derive(Debug, Clone)]
 pub struct MetaConfig {
     /// Names the group in openraft's logs.
     pub cluster_id: String,
-    /// Most that retained messages may take; the leader's is in force.
+    /// Limits on retained messages. The leader's values apply.
     pub retained_limits: RetainedLimits,
-    /// Most that durable sessions may hold; each node's own are in force for what it proposes.
+    /// Limits on durable sessions. Each node's values apply to its own proposals.
     pub session_limits: SessionLimits,
     /// Bytes of queued messages that stay in memory; the others go to disk.
     pub cache_bytes_max: u64,
     /// The feature level is not raised above this.
     pub feature_level_max: u16,
-    /// Longest encoded command: with [`COMMAND_BYTES_MAX`](super::COMMAND_BYTES_MAX) it goes to
-    /// other brokers in one frame.
+    /// Maximum encoded command size. [`COMMAND_BYTES_MAX`](super::COMMAND_BYTES_MAX) fits in one
+    /// peer frame.
     pub command_bytes_max: usize,
-    /// Whether a message that no durable session is known to want is acknowledged by a copy of the
-    /// state only that the leader has confirmed of late, and proposed otherwise; and a leader that
-    /// sends heartbeats counts only while a quorum follows it. Without, a node that is cut off
-    /// goes on as it knows.
+    /// Enables read leases: a message without durable subscribers bypasses the log only if the
+    /// leader recently confirmed this replica, and heartbeats count only while the leader has a
+    /// quorum. If false, a partitioned node keeps using its local state.
     pub is_view_followed: bool,
     /// Intervals; the default is the production setting.
     pub timing: MetaTiming,
 }
 
-/// Intervals of consensus, in time and in log entries.
+/// Raft intervals, in time and in log entries.
 #[derive(Debug, Clone, Copy)]
 pub struct MetaTiming {
-    /// Between two of the leader's heartbeats.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// Shortest silence after which a follower stands for election.
+    /// Minimum election timeout.
     pub election_min: Duration,
-    /// Longest such silence, and the leader's lease.
+    /// Maximum election timeout, and the leader lease.
     pub election_max: Duration,
     /// Log entries between two snapshots, while the state is small.
     pub snapshot_entries: u64,
-    /// Entries kept behind a snapshot, for followers that lag a little.
+    /// Entries retained after a snapshot, for slightly lagging followers.
     pub kept_entries: u64,
     /// How often the leader looks for expired retained messages.
     pub expiry_interval: Duration,
-    /// How often the leader looks for wills that are due, expired sessions, and sessions whose
-    /// broker has gone.
+    /// How often the leader checks for due wills, expired sessions and sessions of failed brokers.
     pub session_interval: Duration,
-    /// The most sessions that one step serves. All members must agree, so only simulations change it.
+    /// Maximum sessions per batch. All members must agree, so only simulations change it.
     pub sessions_at_once: u64,
-    /// How often the leader looks whether all members know the next feature level.
+    /// How often the leader checks whether all members support the next feature level.
     pub feature_interval: Duration,
 }
 
@@ -77,18 +75,18 @@ impl Default for MetaTiming {
 #[derive(Debug, thiserror::Error)]
 pub enum MetaError {
     /// The write-ahead log can't be used.
-    #[error("open the write-ahead log")]
+    #[error("cannot open the write-ahead log")]
     Log {
-        /// Why.
+        /// The cause.
         source: LogError,
     },
-    /// What the log or the snapshot holds can't be used.
-    #[error("recover the meta group's state")]
+    /// The log or snapshot content is unusable.
+    #[error("cannot recover the Raft state")]
     State {
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The log begins behind the snapshot.
+    /// There is a gap between the snapshot and the log.
     #[error(
         "the log begins at entry {first}, but the snapshot ends at {applied}: \
          start this broker with an empty data directory"
@@ -100,21 +98,21 @@ pub enum MetaError {
         applied: u64,
     },
     /// The data directory can't be written.
-    #[error("count the start of this process")]
+    #[error("cannot update the start counter")]
     Start {
-        /// Why.
+        /// The cause.
         source: DataDirectoryError,
     },
     /// openraft does not start.
-    #[error("start consensus: {reason}")]
+    #[error("cannot start Raft: {reason}")]
     Raft {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
 impl MetaError {
-    /// Whether what is on the disk is not what was written, rather than out of reach or newer.
+    /// Whether the stored data is corrupt, as opposed to inaccessible or too new.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         match self {
@@ -134,11 +132,10 @@ impl MetaError {
     }
 }
 
-/// The same for openraft. `is_alone`: the node is the only member that its log knows.
+/// Builds openraft's configuration. `is_alone` means that the log lists no other member.
 ///
-/// One among several never comes back as the leader that it was. What it had sent to the others and
-/// not synced is lost to it but not to them: in the same term it would give the same log id to
-/// another entry, and they would not notice.
+/// With other members, a restarted node never resumes as leader. It may have lost unsynced entries
+/// that it had replicated, and in the same term would reuse their log IDs undetected.
 pub(super) fn raft_config(config: &MetaConfig, is_alone: bool) -> Config {
     let millis = |duration: Duration| duration.as_millis() as u64;
     Config {
@@ -148,7 +145,7 @@ pub(super) fn raft_config(config: &MetaConfig, is_alone: bool) -> Config {
         election_timeout_max: millis(config.timing.election_max),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(is_alone),
-        // Both are up to `snapshot_timing`, which knows how large entries and state are.
+        // `snapshot_timing` triggers snapshots and purges, based on entry and state sizes.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()

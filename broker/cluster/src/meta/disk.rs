@@ -1,4 +1,4 @@
-//! What a node does while its disk is nearly full. Layer: beside the group's handle.
+//! Handles low disk space on a Raft node.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use super::proposals::InstantOf;
 use super::{MetaGroup, MetaRole};
 use crate::environment::{Environment, GroupLog};
 
-/// How often it is looked whether the lead can be offered, while the disk is nearly full.
+/// Interval between checks for a leadership transfer while the disk is nearly full.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Wait before the lead is offered to another node again.
+/// Delay between leadership transfer attempts.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(30);
 
-/// Tells this node's engines when its disk is nearly full, and leaves the lead to a node that has room:
-/// what can't be written here is not to hold up the others.
+/// Notifies the engines when the disk is nearly full, and transfers leadership so that this node
+/// does not stall the cluster.
 pub(super) async fn follow_disk<E: Environment>(meta: MetaGroup<E>) {
     let state = meta.machine.state();
     let (mut is_low, mut consensus) = (meta.writer.is_disk_low(), meta.raft.server_metrics());
@@ -46,7 +46,7 @@ async fn hand_over<E: Environment>(meta: &MetaGroup<E>) {
         return;
     }
     match meta.transfer_leader(None).await {
-        Ok(to) => tracing::warn!(node_id = %to, "the disk is nearly full: another broker leads"),
-        Err(error) => tracing::warn!(%error, "leadership can't be handed over"),
+        Ok(to) => tracing::warn!(node_id = %to, "the disk is nearly full: transferring leadership"),
+        Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
     }
 }

@@ -1,7 +1,7 @@
-//! The group's part in edits of records: fresh reads, the trail, and turns among writers.
+//! Raft support for record edits: linearisable reads, the audit trail and writer fairness.
 //!
-//! An edit fails if another one was committed since it was planned. A busy leader would win that race
-//! every time. So new edits wait for those that lost it, and the log tells every node of these.
+//! An edit fails if another was committed since it was planned. A busy leader would always win that
+//! race, so new edits wait for conflicted ones, which every node learns of from the log.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use super::{MetaGroup, PROPOSE_TIMEOUT, ProposeError};
 use crate::environment::{Environment, WallClock};
 
-/// Longest wait for edits that were overtaken. Their writers may have given up.
+/// Maximum wait for conflicted edits, whose writers may have given up.
 const YIELD_MAX: Duration = Duration::from_millis(500);
 
-/// Most overtaken edits that are waited for. One more clears the list.
+/// Maximum conflicted edits to wait for. Exceeding it clears the list.
 const OVERTAKEN_MAX: usize = 64;
 
-/// The order of edits, as one node sees it.
+/// Orders the edits of one node.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     here: Mutex<()>,
@@ -44,7 +44,7 @@ impl Turns {
 }
 
 impl<E: Environment> MetaGroup<E> {
-    /// Waits for this node's earlier edits, and for overtaken ones of all nodes.
+    /// Waits for earlier local edits, and for conflicted edits from any node.
     pub async fn turn_to_edit(&self) -> MutexGuard<'_, ()> {
         let turns = &self.machine.turns;
         let turn = turns.here.lock().await;
@@ -56,18 +56,18 @@ impl<E: Environment> MetaGroup<E> {
         turn
     }
 
-    /// Waits until this node has applied all that was committed before the call.
+    /// Waits until this node has applied every entry committed before the call.
     pub async fn catch_up(&self) -> Result<(), ProposeError> {
         let caught_up = E::Runtime::timeout(PROPOSE_TIMEOUT, self.views.catch_up());
         caught_up.await.map_err(|_| ProposeError::Unavailable)
     }
 
-    /// The audit trail as of the last applied entry, and its changes.
+    /// Watches the applied audit trail.
     pub fn trail(&self) -> watch::Receiver<Trail> {
         self.machine.trail.subscribe()
     }
 
-    /// The time that this node stamps on changes.
+    /// The timestamp for changes.
     pub fn now(&self) -> Millis {
         self.clock.now()
     }

@@ -1,7 +1,8 @@
 //! Waits until the workers of all members enforce a policy.
 //!
-//! A member without a link may be dead, or cut off with its clients. It is waited for until it must
-//! have fenced itself, counted from the loss of the link. So it delays only changes of those seconds.
+//! A disconnected member may be down, or partitioned with its clients. The wait lasts until it must
+//! have fenced itself, measured from the loss of the link, so only changes in that window are
+//! delayed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,17 +22,16 @@ use crate::link_types::LinkEvent;
 use crate::replier::Replier;
 use broker_process::sync::lock;
 
-/// How long a node that has served goes on without hearing a leader, in milliseconds: longer than
-/// an election takes.
+/// How long a node keeps serving without a leader, in milliseconds. Longer than an election.
 pub const LEADERLESS_MILLIS_MAX: u64 = 5_000;
 
 /// Time for a fenced node to notice it and to disconnect its clients.
 const FENCING: Duration = Duration::from_millis(500);
 
-/// Longest wait before a peer's question is answered. The peer asks again.
+/// Maximum time that a peer's request is held. The peer then retries.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
-/// Most peers whose lost links are remembered. The oldest loss leaves.
+/// Maximum lost links tracked. The oldest is evicted.
 const LOST_MAX: usize = 256;
 
 /// The hub's report.
@@ -73,10 +73,10 @@ impl<E: Environment> Enforced<E> {
         }
     }
 
-    /// Answers [`kind::ENFORCED`]: the serial, in eight bytes.
+    /// Handles [`kind::ENFORCED`]. The body is an eight-byte serial.
     pub(super) fn answer(self: &Arc<Self>, body: &[u8], replier: Replier) {
         let Some([serial]) = numbers(body) else {
-            return replier.fail("a serial has eight bytes: run the same version");
+            return replier.fail("a serial must be eight bytes: run the same version");
         };
         let has_served = self.report.borrow().has_served;
         if !has_served {
@@ -104,7 +104,7 @@ impl<E: Environment> Enforced<E> {
 }
 
 impl<E: Environment> MetaGroup<E> {
-    /// For the hub: the serial that all workers enforce, and whether clients are let in.
+    /// Called by the hub with the serial that all workers enforce, and its readiness.
     pub fn set_enforced(&self, serial: Option<u64>, is_open: bool) {
         self.enforced.report.send_if_modified(|report| {
             let next = Report { serial, has_served: report.has_served || is_open };
@@ -117,12 +117,12 @@ impl<E: Environment> MetaGroup<E> {
         self.enforced.report.borrow().serial
     }
 
-    /// For the hub: the lowest serial by which this node may let clients in.
+    /// The lowest policy serial under which the hub may accept clients.
     pub fn promised_serial(&self) -> u64 {
         self.enforced.promised.load(Ordering::Relaxed)
     }
 
-    /// Waits for all members, and gives the names of those that didn't confirm the serial.
+    /// Waits for all members, and returns the names of those that did not confirm the serial.
     pub async fn enforced_everywhere(&self, serial: u64) -> Vec<String> {
         let patience = self.heard_within + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
         let asked = self.status().members.into_iter().map(|member| async move {

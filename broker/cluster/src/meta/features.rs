@@ -1,5 +1,4 @@
-//! Raises the cluster's feature level once every member can read the next one. Layer: beside the
-//! group's handle.
+//! Raises the cluster's feature level once every member supports the next one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,27 +13,27 @@ use super::proposals::PROPOSE_TIMEOUT;
 use super::type_config::Raft;
 use crate::environment::{Environment, PeerLinks};
 
-/// Held by whoever founds the cluster here, changes its members or raises the level, so that what was
-/// checked stays true until the entry is written.
+/// Serialises bootstrap, membership changes and feature level changes, so that their preconditions
+/// hold until the entry is written.
 pub(super) type Steps = Arc<tokio::sync::Mutex<()>>;
 
-/// What the level is raised by.
+/// The task that raises the feature level.
 #[derive(Clone)]
 pub(super) struct FeatureLevel<E: Environment> {
     pub(super) raft: Raft<E>,
     pub(super) links: E::Links,
     pub(super) steps: Steps,
-    /// Between two looks at what the members know.
+    /// Interval between checks of the members' supported levels.
     pub(super) interval: Duration,
-    /// The level in force here.
+    /// The locally applied level.
     pub(super) current: watch::Receiver<u16>,
-    /// The cluster's own bound.
+    /// The configured maximum.
     pub(super) highest: u16,
     pub(super) retained_limits: RetainedLimits,
 }
 
 impl<E: Environment> FeatureLevel<E> {
-    /// Looks from time to time while there is a higher one, as long as consensus runs.
+    /// Checks periodically until the maximum level is reached or Raft stops.
     pub(super) async fn raise(mut self) {
         loop {
             let highest = self.highest;
@@ -49,7 +48,7 @@ impl<E: Environment> FeatureLevel<E> {
         }
     }
 
-    /// Raises the level now, if this node leads and all members know a higher one.
+    /// Raises the level now, if this node is leader and all members support a higher one.
     pub(super) async fn raise_if_due(&self) {
         if !self.raft.is_leader() || self.known_to_all().is_none() {
             return;
@@ -60,8 +59,7 @@ impl<E: Environment> FeatureLevel<E> {
         }
     }
 
-    /// The level that all members know, if it is above the current one. One that has no link says
-    /// nothing: it is waited for.
+    /// The level that all members support, if above the current one. Requires a link to each.
     fn known_to_all(&self) -> Option<u16> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         let this = self.links.node_id();
@@ -75,21 +73,20 @@ impl<E: Environment> FeatureLevel<E> {
         (level > *self.current.borrow()).then_some(level)
     }
 
-    /// Writes the entry itself: what goes by way of another leader would be written without a look
-    /// at who its members are.
+    /// Writes the entry locally. A forwarded entry would bypass the new leader's membership check.
     async fn write(&self, level: u16) {
         let Ok(command) = (Command::RaiseFeatureLevel { level }).encode() else { return };
         let batch = CommandBatch::new(self.retained_limits, [&command]);
         let written = self.raft.client_write(batch);
         match E::Runtime::timeout(PROPOSE_TIMEOUT, written).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "the feature level is not raised"),
-            Err(_) => tracing::debug!("the feature level is not raised in time"),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot raise the feature level"),
+            Err(_) => tracing::debug!("timed out raising the feature level"),
         }
     }
 }
 
-/// Tells the links of the level, and people of its changes.
+/// Passes the level to the peer links and logs its changes.
 pub(super) async fn announce<E: Environment>(links: E::Links, mut current: watch::Receiver<u16>) {
     let mut told = None;
     loop {

@@ -1,13 +1,13 @@
-//! How old this node's copy of the state may be.
+//! Read leases, which bound the staleness of a node's replica.
 //!
-//! A message that no durable session wants is acknowledged without the log. That is right only where
-//! the copy would show whoever has subscribed. So SUBACK waits until each member has applied the
-//! Subscription, or for [`APPLIED_TIMEOUT`]; and a copy counts for [`VIEW_MILLIS_MAX`], which is
-//! less, from a moment as of which the leader has confirmed it. A node that is cut off has no such
-//! copy by the time at which the SUBACK leaves without it, and proposes all messages.
+//! A message without durable subscribers is acknowledged without the Raft log. That is safe only if
+//! the replica contains every acknowledged subscription. SUBACK therefore waits until each member
+//! has applied the subscription, or for [`APPLIED_TIMEOUT`], while a lease from the leader lasts
+//! only the shorter [`VIEW_MILLIS_MAX`]. By the time SUBACK is sent, a partitioned node's lease has
+//! expired and it proposes all messages.
 //!
-//! The leader knows whom it has confirmed a copy to. A member that it has not, for that time, is not
-//! waited for: a broker that has gone holds no SUBACK up.
+//! The leader tracks its leases and does not wait for members without one, so a failed broker does
+//! not delay SUBACK.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,34 +32,34 @@ use crate::link_types::LinkError;
 use crate::replier::Replier;
 use broker_process::sync::lock;
 
-/// Longest wait for a member to apply what is committed. One that is silent for longer counts as
-/// gone, as for the interest.
+/// Maximum wait for a member to apply a committed entry. After that it counts as down, as it does
+/// for subscription interest.
 pub(super) const APPLIED_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a copy counts from the moment as of which it is confirmed, in milliseconds.
+/// Read lease duration in milliseconds, from the confirmed point in time.
 pub(super) const VIEW_MILLIS_MAX: u64 = 800;
 
-/// Between two questions to the leader. Several may be lost before a copy counts no more.
+/// Lease renewal interval. Several renewals can be lost before a lease expires.
 const ASK_PAUSE: Duration = Duration::from_millis(150);
 
-/// Between two looks whether a quorum follows the leader.
+/// Interval between checks that the leader has a quorum.
 const TOUCH_PAUSE: Duration = Duration::from_millis(500);
 
-/// Longest wait for what such a look finds: on a slow network longer than a copy counts.
+/// Timeout for that check, which may outlast a lease on a slow network.
 const TOUCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest wait for the leader's answer.
+/// Timeout for a lease renewal.
 const ASK_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// What a node answers that does not lead, or does not know whether a quorum follows it.
+/// The response of a node that is not a leader with a confirmed quorum. Peers match this text.
 const NOT_LEADING: &str = "this broker does not lead the cluster";
 
-/// Why a leader does not confirm a copy.
+/// Why a read lease is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unconfirmed {
-    /// It does not lead, or does not know whether a quorum follows it.
+    /// This node is not a leader with a confirmed quorum.
     NotLeading,
-    /// It leads, and the node is no member.
+    /// The requesting node is not a member.
     NotMember(NodeId),
 }
 
@@ -68,37 +68,37 @@ impl fmt::Display for Unconfirmed {
         match self {
             Self::NotLeading => f.write_str(NOT_LEADING),
             Self::NotMember(node) => {
-                write!(f, "node {node} is no member of this cluster: add it first")
+                write!(f, "node {node} is not a member of this cluster: add it first")
             }
         }
     }
 }
 
-/// The leader's answer: a copy with this entry is as of the question, less the time since a quorum
-/// acknowledged the leader.
+/// A lease grant: a replica with this entry is current as of the request, minus the age of the
+/// leader's last quorum acknowledgement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Confirmation {
     log_index: u64,
     silent_millis: u32,
 }
 
-/// To whom this node has confirmed a copy while it leads.
+/// The leases that this node has granted as leader.
 #[derive(Debug)]
 struct Confirmed<E: Environment> {
     term: u64,
-    /// When it first knew that it leads in this term: an earlier leader has confirmed what it may.
+    /// When this node first saw itself leading this term. Earlier leaders' leases are unknown.
     since: InstantOf<E>,
     nodes: BTreeMap<NodeId, InstantOf<E>>,
 }
 
-/// Copies of the state and how old they are. A clone is the same.
+/// Grants and renews read leases. Clones share state.
 #[derive(Debug, Clone)]
 pub(super) struct Views<E: Environment> {
     raft: Raft<E>,
     links: E::Links,
     applied: Arc<AppliedIndex>,
     confirmed: Arc<Mutex<Option<Confirmed<E>>>>,
-    /// Who has last said that it leads for sure.
+    /// The last node to confirm that it is leader with a quorum.
     leads: Heard<E>,
 }
 
@@ -107,8 +107,8 @@ impl<E: Environment> Views<E> {
         Self { raft, links, applied, confirmed: Arc::default(), leads: Heard::default() }
     }
 
-    /// Looks whether a quorum follows the leader, for as long as consensus runs: one that is cut off
-    /// together with this node sends heartbeats all the same.
+    /// Checks that the leader has a quorum, until Raft stops. A leader in the same minority
+    /// partition still sends heartbeats.
     pub(super) async fn stay_in_touch(self) {
         loop {
             if self.raft.metrics().borrow_watched().running_state.is_err() {
@@ -121,8 +121,8 @@ impl<E: Environment> Views<E> {
                 let asked = self.links.request(leader, kind::CONFIRM, &[]);
                 let leads = match E::Runtime::timeout(TOUCH_TIMEOUT, asked).await {
                     Ok(Ok(_)) => true,
-                    // An earlier version does not know the question; one that leads says to who is no
-                    // member just that.
+                    // Other errors mean an older version without this request, or a leader refusing
+                    // a non-member.
                     Ok(Err(LinkError::Refused { reason, .. })) => reason != NOT_LEADING,
                     Ok(Err(_)) | Err(_) => false,
                 };
@@ -135,12 +135,12 @@ impl<E: Environment> Views<E> {
         }
     }
 
-    /// Whether `node` was the last to say that it leads for sure, no longer ago than `within`.
+    /// Whether `node` was the last to confirm its leadership, at most `within` ago.
     pub(super) fn leads(&self, node: NodeId, within: Duration) -> bool {
         self.leads.is_recent(node, within)
     }
 
-    /// Keeps the store's time up to date for as long as consensus runs.
+    /// Renews the replica's read lease until Raft stops.
     pub(super) async fn follow(self, clock: E::Clock, state: Arc<ReplicatedState>) {
         loop {
             E::Runtime::sleep(ASK_PAUSE).await;
@@ -158,8 +158,8 @@ impl<E: Environment> Views<E> {
         }
     }
 
-    /// Waits until this node has applied all that was committed before the call. Without a leader it
-    /// never ends.
+    /// Waits until every entry committed before the call is applied. Waits indefinitely without a
+    /// leader.
     pub(super) async fn catch_up(&self) {
         loop {
             match self.ask(TOUCH_TIMEOUT).await {
@@ -179,7 +179,7 @@ impl<E: Environment> Views<E> {
         decode_form("confirmation", &answer).ok()
     }
 
-    /// The leader: what a node must have applied for its copy to be as of now.
+    /// On the leader: returns the index that a node must apply to be current.
     async fn confirm(&self, node: NodeId) -> Result<Confirmation, Unconfirmed> {
         let linearizer = self.raft.get_read_linearizer(ReadPolicy::LeaseRead).await;
         let linearizer = linearizer.map_err(|_| Unconfirmed::NotLeading)?;
@@ -199,7 +199,7 @@ impl<E: Environment> Views<E> {
         Ok(Confirmation { log_index: linearizer.read_log_id().index(), silent_millis })
     }
 
-    /// Answers [`kind::CONFIRM`].
+    /// Handles [`kind::CONFIRM`].
     pub(super) fn answer_confirm(&self, from: NodeId, replier: Replier) {
         let views = self.clone();
         spawn::<E>(async move {
@@ -211,10 +211,10 @@ impl<E: Environment> Views<E> {
         });
     }
 
-    /// Answers [`kind::APPLIED`]: the index, in eight bytes. Waits no longer than the asker.
+    /// Handles [`kind::APPLIED`] (an eight-byte index), with the requester's timeout.
     pub(super) fn answer_applied(&self, body: &[u8], replier: Replier) {
         let Some([log_index]) = numbers(body) else {
-            return replier.fail("an index has eight bytes: run the same version");
+            return replier.fail("an index must be eight bytes: run the same version");
         };
         let applied = Arc::clone(&self.applied);
         spawn::<E>(async move {
@@ -226,10 +226,11 @@ impl<E: Environment> Views<E> {
         });
     }
 
-    /// Answers [`kind::APPLIED_BY`]: the index and the node, eight bytes each.
+    /// Handles [`kind::APPLIED_BY`]: an index and a node ID, eight bytes each.
     pub(super) fn answer_applied_by(&self, body: &[u8], replier: Replier) {
         let Some([log_index, node]) = numbers(body) else {
-            return replier.fail("an index and a node have eight bytes each: run the same version");
+            return replier
+                .fail("index and node ID must be eight bytes each: run the same version");
         };
         let views = self.clone();
         spawn::<E>(async move {
@@ -247,8 +248,8 @@ impl<E: Environment> Views<E> {
         act(confirmed.get_or_insert_with(new))
     }
 
-    /// The leader: waits until the node has applied the entry, or has no copy that counts. `None`
-    /// where this node does not lead.
+    /// Waits until the node applies the entry or its lease expires. `None` unless this is the
+    /// leader.
     async fn outlast(&self, node: NodeId, log_index: u64) -> Option<()> {
         let term = self.raft.is_leader().then(|| self.raft.metrics().borrow_watched().current_term);
         let last = self.with_confirmed(term?, |confirmed| {
@@ -262,18 +263,18 @@ impl<E: Environment> Views<E> {
         Some(())
     }
 
-    /// Whether a linked node says within [`APPLIED_TIMEOUT`] that it has applied an entry.
+    /// Whether a connected node confirms applying an entry within [`APPLIED_TIMEOUT`].
     pub(super) async fn has_applied_soon(&self, node: NodeId, log_index: u64) -> bool {
         self.has_applied(node, log_index, InstantOf::<E>::now() + APPLIED_TIMEOUT).await
     }
 
-    /// Waits for a linked node to apply an entry; false when it can't say so in time.
+    /// Waits for a connected node to apply an entry; false unless it confirms in time.
     async fn has_applied(&self, node: NodeId, log_index: u64, until: InstantOf<E>) -> bool {
         let asked = self.links.request(node, kind::APPLIED, &log_index.to_le_bytes());
         matches!(E::Runtime::timeout_at(until, asked).await, Ok(Ok(_)))
     }
 
-    /// Waits until every other node has applied an entry, or has no copy that counts.
+    /// Waits until every other node has applied an entry or has no valid read lease.
     pub(super) async fn applied_by_others(&self, log_index: u64) {
         let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
         let mut nodes = self.links.live();
@@ -308,13 +309,13 @@ impl<E: Environment> Views<E> {
             _ => false,
         };
         if !is_over {
-            tracing::debug!(node_id = %node, log_index, "peer is behind, or gone");
+            tracing::debug!(node_id = %node, log_index, "peer is lagging or down");
             E::Runtime::sleep_until(until).await;
         }
     }
 }
 
-/// So many numbers of eight bytes each, and nothing behind them.
+/// Parses exactly `N` eight-byte integers.
 pub(super) fn numbers<const N: usize>(body: &[u8]) -> Option<[u64; N]> {
     let (numbers, rest) = body.as_chunks::<8>();
     let numbers: [[u8; 8]; N] = numbers.try_into().ok()?;

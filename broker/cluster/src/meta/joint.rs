@@ -1,8 +1,7 @@
-//! Finishes changes of the voters that a leader has left half done. Layer: beside the group's handle.
+//! Completes interrupted joint consensus membership changes.
 //!
-//! A change of voters is two log entries: both sets, then the new one. Whoever asked for it has the
-//! second one written; when that process ends in between, nobody does, and every later step would be
-//! refused as unsettled.
+//! A voter change takes two log entries: the joint configuration, then the new one. If the
+//! initiating process stops between them, all later changes would be rejected as unsettled.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,16 +14,14 @@ use super::proposals::PROPOSE_TIMEOUT;
 use super::type_config::Raft;
 use crate::environment::Environment;
 
-/// Between two looks. A change that is under way takes less, but for a slow network, and then is
-/// finished twice without harm.
+/// Check interval. A change normally takes less; completing a slow one twice is harmless.
 const JOINT_CHECK: Duration = Duration::from_secs(1);
 
-/// Looks at the membership while this node leads; one that has two sets of voters at two looks is
-/// brought to the newer one.
+/// On the leader, completes a joint configuration that persists across two checks.
 pub(super) async fn finish_joint<E: Environment>(raft: Raft<E>) {
     let (mut before, mut changes) = (None, raft.server_metrics());
     loop {
-        // Where members and leader stay as they are, nothing is left half done.
+        // Nothing can be interrupted while the membership and the leader are unchanged.
         if before.is_none() && changes.changed().await.is_err() {
             return;
         }
@@ -41,12 +38,12 @@ pub(super) async fn finish_joint<E: Environment>(raft: Raft<E>) {
             let last_membership_log_id = joint.flatten();
             let unchanged = Precondition::LastMembershipLogId { last_membership_log_id };
             let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-            // The log doesn't say whether a voter was to leave. It stays as a learner, which can be removed.
+            // The log does not record whether a voter was to be removed, so it stays as a learner.
             let finished = raft.change_membership_if(nobody, true, [unchanged]);
             match E::Runtime::timeout(PROPOSE_TIMEOUT, finished).await {
-                Ok(Ok(_)) => tracing::info!("a change of voters that was half done is finished"),
-                Ok(Err(error)) => tracing::debug!(%error, "the change of voters is not finished"),
-                Err(_) => tracing::debug!("the change of voters is not finished in time"),
+                Ok(Ok(_)) => tracing::info!("completed an interrupted membership change"),
+                Ok(Err(error)) => tracing::debug!(%error, "cannot complete the membership change"),
+                Err(_) => tracing::debug!("timed out completing the membership change"),
             }
         }
         before = joint;

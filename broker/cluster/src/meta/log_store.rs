@@ -1,5 +1,5 @@
-//! openraft's log on the write-ahead log: the latest entries in memory, the others read back where
-//! they are needed; all writes in order through the one writer.
+//! openraft's log storage on top of the write-ahead log. Recent entries are cached and older ones
+//! read on demand. A single writer orders all writes.
 
 use std::fmt;
 use std::io;
@@ -21,7 +21,7 @@ use crate::environment::{Environment, GroupLog, Process};
 use crate::storage::{GroupId, LogRecord, RecordKind, RecoveredGroup};
 use broker_process::sync::lock;
 
-/// The log of one group. A clone reads and writes the same one.
+/// The log of one Raft group. Clones share it.
 #[derive(Clone)]
 pub(super) struct LogStore<E: Environment = Process> {
     group: GroupId,
@@ -31,14 +31,14 @@ pub(super) struct LogStore<E: Environment = Process> {
     durable: Arc<AtomicU64>,
 }
 
-/// Bytes of entries that are read at a time where fewer than asked for will do.
+/// Maximum bytes per read when a partial result is allowed.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// Tries to read entries that others purge or overwrite meanwhile.
+/// Read attempts for entries that are concurrently purged or overwritten.
 const READ_TRIES: u32 = 8;
 
 impl<E: Environment> LogStore<E> {
-    /// The log as it was recovered.
+    /// Opens the recovered log.
     pub(super) fn open(
         writer: E::Log,
         group: GroupId,
@@ -68,18 +68,18 @@ impl<E: Environment> LogStore<E> {
         Ok(Self { group, writer, tail, durable })
     }
 
-    /// Whether the node has ever voted or written an entry.
+    /// Whether the node has never voted or written an entry.
     pub(super) fn is_pristine(&self) -> bool {
         let tail = lock(&self.tail);
         tail.vote.is_none() && tail.is_empty() && tail.purged.is_none()
     }
 
-    /// The last membership that the log held when it was opened; `None` where it held none.
+    /// The last membership in the log when it was opened, if any.
     pub(super) fn last_membership(&self) -> Option<Membership<u64, MemberNode>> {
         lock(&self.tail).membership.clone()
     }
 
-    /// Waits until all that was written to the log so far is durable.
+    /// Waits until all earlier log writes are durable.
     pub(super) async fn synced(&self) -> io::Result<()> {
         self.writer.append_durably(Vec::new()).await
     }
@@ -89,7 +89,7 @@ impl<E: Environment> LogStore<E> {
         lock(&self.tail).bytes()
     }
 
-    /// Those of these entries that the log has.
+    /// Reads the entries in `range` that exist.
     async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         for _ in 0..READ_TRIES {
             let (elsewhere, cached) = lock(&self.tail).find(range.clone());
@@ -110,9 +110,7 @@ impl<E: Environment> LogStore<E> {
             }
         }
         let Range { start, end } = range;
-        Err(io::Error::other(format!(
-            "log entries {start} to {end} are not where they were written"
-        )))
+        Err(io::Error::other(format!("cannot find log entries {start} to {end} on disk")))
     }
 
     fn record(&self, kind: RecordKind, index: u64, payload: Bytes) -> LogRecord {
@@ -126,10 +124,10 @@ fn decode_all(payloads: &[Bytes]) -> io::Result<Vec<Entry>> {
 
 fn read_one<L: GroupLog>(writer: &L, group: GroupId, index: u64) -> io::Result<Bytes> {
     let mut found = writer.read_entries(group, index..index + 1)?;
-    found.pop().ok_or_else(|| io::Error::other(format!("log entry {index} can't be found again")))
+    found.pop().ok_or_else(|| io::Error::other(format!("cannot find log entry {index}")))
 }
 
-/// What a range means in a log that has no index beyond all.
+/// Converts range bounds to a half-open index range.
 fn bounds(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(index) => *index,
@@ -164,7 +162,7 @@ impl<E: Environment> RaftLogReader<TypeConfig<E>> for LogStore<E> {
     where
         RB: RangeBounds<u64> + Clone + fmt::Debug + OptionalSend,
     {
-        // Some at a time: all of them may be more than memory has room for.
+        // Read in batches, because the range may not fit in memory.
         let state = (self.clone(), bounds(&range), Vec::new().into_iter());
         let next = |(mut log, mut range, mut read): (Self, Range<u64>, IntoIter<Entry>)| async move {
             if read.len() == 0 && range.start < range.end {
@@ -203,7 +201,7 @@ impl<E: Environment> RaftLogStorage<TypeConfig<E>> for LogStore<E> {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         if let Some(committed) = committed {
-            // It may be lost: the leader tells it again. So it costs no fsync.
+            // No fsync is needed: if the commit index is lost, the leader sends it again.
             self.writer.note(self.record(RecordKind::Committed, 0, encode(&committed)?));
             lock(&self.tail).committed = Some(committed);
         }
@@ -251,7 +249,7 @@ impl<E: Environment> RaftLogStorage<TypeConfig<E>> for LogStore<E> {
         lock(&self.tail).drop_from(first_dropped);
         let record = self.record(RecordKind::Truncate, first_dropped, Bytes::new());
         self.writer.append_durably(vec![record]).await?;
-        // What was dropped may be written anew, and is not durable then.
+        // Truncated indexes may be rewritten, and are then not yet durable.
         self.durable.fetch_min(first_dropped.saturating_sub(1), Ordering::AcqRel);
         Ok(())
     }

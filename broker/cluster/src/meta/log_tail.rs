@@ -1,4 +1,4 @@
-//! What a node knows of its log: every entry's id and size, and the latest entries themselves. Pure.
+//! The in-memory Raft log: every entry's ID and size, and a cache of recent entries. Pure.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,23 +12,23 @@ struct Slot {
     log_id: LogId,
     /// Bytes of its commands.
     bytes: u32,
-    /// `None`: it is to be read from disk.
+    /// `None` if the entry must be read from disk.
     entry: Option<Entry>,
 }
 
-/// The log behind what is purged.
+/// The unpurged part of the log.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
-    /// Without a gap, the first one following `purged`. In front are those without entries.
+    /// Contiguous, starting after `purged`. Evicted entries come first.
     slots: VecDeque<Slot>,
-    /// How many there are of them.
+    /// The number of evicted entries.
     bare: usize,
     bytes: u64,
     cached_bytes: usize,
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
-    /// The last one that was pushed.
+    /// The most recently appended membership.
     pub(super) membership: Option<Membership<u64, MemberNode>>,
 }
 
@@ -41,12 +41,12 @@ impl Tail {
         self.slots.back().map(|slot| slot.log_id)
     }
 
-    /// Bytes of all commands, in memory and not.
+    /// Total command bytes, including evicted entries.
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Index of the first entry, or of the one that would be.
+    /// Index of the first entry, or of the next one if the log is empty.
     fn first_index(&self) -> u64 {
         match self.slots.front() {
             Some(first) => first.log_id.index,
@@ -54,7 +54,7 @@ impl Tail {
         }
     }
 
-    /// Index of the entry that would follow.
+    /// Index of the next entry to append.
     pub(super) fn next_index(&self) -> u64 {
         self.first_index() + self.slots.len() as u64
     }
@@ -79,8 +79,7 @@ impl Tail {
         self.slots.push_back(Slot { log_id, bytes: bytes as u32, entry: Some(entry) });
     }
 
-    /// Leaves the first entries to the disk, up to the last that is durable, while those in memory
-    /// have more bytes than that.
+    /// Evicts the oldest entries, up to index `durable`, until the cache fits in `bytes_max`.
     pub(super) fn let_go(&mut self, durable: u64, bytes_max: usize) {
         while self.cached_bytes > bytes_max
             && let Some(slot) = self.slots.get_mut(self.bare)
@@ -113,8 +112,7 @@ impl Tail {
         self.purged = Some(upto);
     }
 
-    /// Those of these entries that the log has: the ids of the first ones, which are on disk alone,
-    /// and those in memory behind them.
+    /// Returns the IDs of the evicted entries in `range`, and the cached entries that follow.
     pub(super) fn find(&self, range: Range<u64>) -> (Vec<LogId>, Vec<Entry>) {
         let (start, end) = (self.place(range.start), self.place(range.end));
         if start >= end {
@@ -126,7 +124,7 @@ impl Tail {
         (elsewhere, cached.collect())
     }
 
-    /// Where a range ends that has no more bytes than that, and one entry at least.
+    /// Returns the end of the longest prefix within `bytes_max`, with at least one entry.
     pub(super) fn limit(&self, range: Range<u64>, bytes_max: u64) -> u64 {
         let (start, end) = (self.place(range.start), self.place(range.end));
         let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Steps of the membership and of leadership, each refused when its precondition fails.
+//! Raft membership changes and leadership transfer, with precondition checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,98 +14,97 @@ use super::status::{MetaMember, MetaRole, MetaStatus};
 use super::type_config::{MemberNode, TypeConfig};
 use crate::environment::{Environment, PeerLinks};
 
-/// Names the type in errors.
 type WriteError<E> = RaftError<TypeConfig<E>, ClientWriteError<TypeConfig<E>>>;
 
-/// Why a step was not taken.
+/// Why a membership change failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Only the leader takes steps.
+    /// Only the leader can change the membership.
     #[error("this broker does not lead the cluster")]
     NotLeader {
-        /// Who does, where it is known.
+        /// The leader, if known.
         leader: Option<MetaMember>,
     },
-    /// The node has consensus state: it was bootstrapped before, or has been a member.
-    #[error("this broker has consensus state already: a cluster is founded once")]
+    /// The node has Raft state: it was already bootstrapped, or has been a member.
+    #[error("this broker already has Raft state: a cluster can be bootstrapped only once")]
     AlreadyInitialised,
-    /// The membership has moved since the step was planned.
+    /// The membership has changed since the request was planned.
     #[error(
-        "the membership is that of log index {current}, the step was planned on {expected}: read the \
+        "the membership is at log index {current}, but the change expects {expected}: read the \
          status and plan again"
     )]
     Changed {
-        /// Log index of the membership that the step was planned on.
+        /// Log index of the expected membership.
         expected: u64,
         /// Log index of the current one.
         current: u64,
     },
-    /// Another step is under way.
-    #[error("another membership step is not settled yet: wait and read the status again")]
+    /// Another change is in progress.
+    #[error("another membership change is in progress: wait and read the status again")]
     Unsettled,
-    /// The node is not a member, or not one in the role that the step needs.
+    /// The node is not a member in the required role.
     #[error("node {node} is not {role}: read the status and plan again")]
     NotMember {
         /// The node.
         node: NodeId,
-        /// What it should be, with its article.
+        /// The required role, with its article.
         role: &'static str,
     },
     /// The leader has no link to the node.
     #[error(
-        "the leader has no link to node {node}: check that it runs, and peers.discovery and the network \
-         between them"
+        "the leader has no link to node {node}: check that it is running, then check \
+         peers.discovery and the network"
     )]
     NotLinked {
         /// The node.
         node: NodeId,
     },
-    /// The node can't read what the cluster writes.
+    /// The node does not support the cluster's feature level.
     #[error(
-        "node {node} knows feature levels up to {known}, the cluster is at {level}: run the version \
-         there that the other brokers run"
+        "node {node} supports feature levels up to {known}, the cluster is at {level}: upgrade it \
+         to the version that the other brokers run"
     )]
     TooOld {
         /// The node.
         node: NodeId,
-        /// Highest level that it knows.
+        /// Highest level that it supports.
         known: u16,
         /// The cluster's level.
         level: u16,
     },
     /// The node's log is too far behind.
-    #[error("node {node} is {lag} entries behind, or silent: wait until it has caught up")]
+    #[error("node {node} is {lag} entries behind, or unresponsive: wait until it has caught up")]
     NotCaughtUp {
         /// The node.
         node: NodeId,
-        /// By how many entries.
+        /// The lag in entries.
         lag: u64,
     },
     /// The cluster would be left without a voter, or without a quorum that can be reached.
     #[error(
-        "without node {node} too few voters could be reached: first bring back those that are away, or \
-         give another broker a vote"
+        "without node {node} too few voters would be reachable: first restore the offline voters, \
+         or promote another broker"
     )]
     WouldLoseQuorum {
         /// The node.
         node: NodeId,
     },
-    /// Too few voters can be reached for any step to be confirmed.
-    #[error("too few voters are linked to confirm the step: first bring back those that are away")]
+    /// Too few voters are reachable to commit any change.
+    #[error("too few voters are reachable to commit the change: first restore the offline voters")]
     NoQuorum,
-    /// The node leads.
+    /// The node is the leader.
     #[error("node {node} leads the cluster: transfer leadership first")]
     IsLeader {
         /// The node.
         node: NodeId,
     },
-    /// No quorum confirmed the step in time; it may still take effect.
-    #[error("the step was not confirmed in time; it may still take effect")]
+    /// The change was not committed in time; it may still take effect.
+    #[error("the membership change was not confirmed in time; it may still take effect")]
     TimedOut,
-    /// Consensus has stopped on this node.
-    #[error("consensus has stopped: {reason}")]
+    /// Raft has stopped on this node.
+    #[error("Raft has stopped: {reason}")]
     Stopped {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
@@ -113,7 +112,7 @@ pub enum MembershipError {
 type Change = ChangeMembers<u64, MemberNode>;
 
 impl<E: Environment> MetaGroup<E> {
-    /// Founds the cluster with this node as its only voter.
+    /// Bootstraps the cluster with this node as its only voter.
     ///
     /// # Errors
     /// `AlreadyInitialised` when the node has ever voted or written a log entry.
@@ -133,7 +132,7 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Adds a linked node without a vote. Adding a member again changes nothing.
+    /// Adds a connected node as a learner. Does nothing if it is already a member.
     ///
     /// # Errors
     /// `NotLeader`, `NotLinked`, `TooOld`, `Changed`, `Unsettled`, `TimedOut`, `Stopped`.
@@ -160,14 +159,14 @@ impl<E: Environment> MetaGroup<E> {
         self.change(change, false, &status).await
     }
 
-    /// Gives a learner its vote.
+    /// Promotes a learner to voter.
     ///
-    /// A vote that can't be asked for may leave the cluster without a quorum for good, so the learner
-    /// answers first; and so that the step itself is confirmed, a quorum of the voters must be linked.
+    /// An unreachable voter could cost the quorum permanently, so the learner must respond first. A
+    /// quorum of voters must also be connected, to commit the change.
     ///
     /// # Errors
-    /// As `add_learner`, with `NotMember` for a node that is none; `NotCaughtUp` while its log lags or
-    /// it does not answer in time; `NoQuorum`.
+    /// As `add_learner`; `NotMember`; `NotCaughtUp` if the learner lags or does not respond in
+    /// time; `NoQuorum`.
     pub async fn promote(
         &self,
         node: NodeId,
@@ -196,11 +195,11 @@ impl<E: Environment> MetaGroup<E> {
         self.change(change, false, &status).await
     }
 
-    /// Takes a member out, voter or learner. Removing what is no member changes nothing.
+    /// Removes a voter or learner. Does nothing if the node is not a member.
     ///
     /// # Errors
-    /// `NotLeader`, `IsLeader`, `WouldLoseQuorum` when of the voters that stay too few are
-    /// linked, `Changed`, `Unsettled`, `TimedOut`, `Stopped`.
+    /// `NotLeader`, `IsLeader`, `WouldLoseQuorum` if too few remaining voters are connected,
+    /// `Changed`, `Unsettled`, `TimedOut`, `Stopped`.
     pub async fn remove(
         &self,
         node: NodeId,
@@ -210,7 +209,7 @@ impl<E: Environment> MetaGroup<E> {
         let status = self.check_leading(expected)?;
         match status.member(node) {
             None => Ok(status),
-            // Not retained as a learner: it is out once this is committed.
+            // The node is removed on commit, not retained as a learner.
             Some(member) if member.is_voter => self.take_vote(&status, node, false).await,
             Some(_) if node == self.links.node_id() => Err(MembershipError::IsLeader { node }),
             Some(_) => {
@@ -220,10 +219,10 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Takes a voter's vote; it goes on as a learner. A learner is left as it is.
+    /// Demotes a voter to learner. Does nothing for a learner.
     ///
     /// # Errors
-    /// As `remove`, with `NotMember` for a node that is none.
+    /// As `remove`, and `NotMember`.
     pub async fn demote(
         &self,
         node: NodeId,
@@ -237,7 +236,7 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Takes the vote of a voter other than this one, of whose company a quorum must be linked.
+    /// Removes another node's vote. A quorum of the remaining voters must be connected.
     async fn take_vote(
         &self,
         status: &MetaStatus,
@@ -254,7 +253,7 @@ impl<E: Environment> MetaGroup<E> {
         self.change(change, is_retained, status).await
     }
 
-    /// Whether this node reaches a quorum of the voters, but for one.
+    /// Whether a quorum of the voters, excluding `without`, is reachable.
     fn is_quorum_linked(&self, status: &MetaStatus, without: Option<NodeId>) -> bool {
         let this = self.links.node_id();
         let voters = || status.members.iter().filter(|m| m.is_voter && Some(m.node) != without);
@@ -262,8 +261,7 @@ impl<E: Environment> MetaGroup<E> {
         linked * 2 > voters().count()
     }
 
-    /// Asks a voter to stand for election: `to`, or the one whose log is furthest. Who leads
-    /// shows in the status.
+    /// Transfers leadership to `to`, or to the most up-to-date voter. The status shows the result.
     ///
     /// # Errors
     /// `NotLeader`, `NotMember` without such a voter, `NotLinked`, `Stopped`.
@@ -274,7 +272,7 @@ impl<E: Environment> MetaGroup<E> {
             Some(to) => to,
             None => self.best_successor(&status).ok_or(MembershipError::NotMember {
                 node: this,
-                role: "one of several linked voters",
+                role: "one of several reachable voters",
             })?,
         };
         if !status.member(to).is_some_and(|member| member.is_voter) {
@@ -292,7 +290,7 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// The linked voter with the longest log besides this node.
+    /// The connected voter with the longest log, excluding this node.
     pub(super) fn best_successor(&self, status: &MetaStatus) -> Option<NodeId> {
         let this = self.links.node_id();
         let others = status.members.iter().filter(|m| m.is_voter && m.node != this);
@@ -319,7 +317,7 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Changes the membership that the step was checked against, and no other.
+    /// Applies a change only if the membership is still the one that was checked.
     async fn change(
         &self,
         change: Change,
@@ -364,7 +362,7 @@ impl<E: Environment> MetaGroup<E> {
                     MembershipError::WouldLoseQuorum { node: self.links.node_id() }
                 }
                 error => {
-                    tracing::debug!(%error, "membership step refused");
+                    tracing::debug!(%error, "membership change rejected");
                     MembershipError::Unsettled
                 }
             },

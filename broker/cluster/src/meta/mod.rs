@@ -1,8 +1,7 @@
-//! The meta group: one replicated state machine over all nodes, for policy, retained messages and
-//! durable sessions.
+//! The cluster-wide Raft group, which replicates policy, retained messages and durable sessions.
 //!
-//! Runs on the cluster thread. Only [`MetaGroup::bootstrap`] and [`MetaGroup::restore`], both on
-//! request, ever found a cluster; a node with an empty disk waits to be added.
+//! Runs on the cluster thread. Only an explicit [`MetaGroup::bootstrap`] or [`MetaGroup::restore`]
+//! creates a cluster; a node with an empty disk waits to be added.
 
 mod config;
 mod disk;
@@ -66,25 +65,25 @@ use sessions::SessionProposer;
 use state_machine::StateMachine;
 use type_config::Raft;
 
-/// How often the status is looked at, where it is waited for.
+/// Polling interval while waiting for a status.
 const STATUS_POLL: Duration = Duration::from_millis(50);
 
-/// Longest wait for another leader when this one shuts down.
+/// Timeout for the leadership transfer at shutdown.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest wait for the verdicts on due messages.
+/// Maximum wait for the validation of wills and delayed messages.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Who leads, for those who act on a change of it.
+/// The current term and leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The term; one leader a term.
+    /// The term, which has at most one leader.
     pub term: u64,
-    /// Who leads in it, where that is known.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
 }
 
-/// The meta group's handle on one node. Cheap to clone.
+/// A node's handle to the Raft group. Cheap to clone.
 #[derive(Clone)]
 pub struct MetaGroup<E: Environment = Process> {
     raft: Raft<E>,
@@ -107,9 +106,9 @@ pub struct MetaGroup<E: Environment = Process> {
 }
 
 impl<E: Environment> MetaGroup<E> {
-    /// Has the cluster commit a command, here or by way of the leader, within
-    /// [`PROPOSE_TIMEOUT`]. Queued at once: proposals of one node are committed in the order of
-    /// the calls. Dropping the future gives up the outcome, not the command.
+    /// Commits a command within [`PROPOSE_TIMEOUT`], forwarding it to the leader if necessary. It
+    /// is queued immediately, so a node's proposals commit in call order. Dropping the future does
+    /// not cancel the command.
     ///
     /// # Errors
     /// `Unavailable` and `TimedOut` without a quorum, `Overloaded`, `TooLong`.
@@ -120,8 +119,7 @@ impl<E: Environment> MetaGroup<E> {
         self.proposals.propose(command)
     }
 
-    /// Has the cluster carry out operations on durable sessions, as [`Self::propose`] does
-    /// commands. Also those are queued in the order of the calls.
+    /// Like [`Self::propose`], for durable session operations. They are also queued in call order.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -133,8 +131,8 @@ impl<E: Environment> MetaGroup<E> {
         self.session_proposer.propose(now, operations, false)
     }
 
-    /// As [`Self::propose_sessions`]; what is needed [`Reach::Later`] shares a log entry with what comes
-    /// soon.
+    /// Like [`Self::propose_sessions`], but [`Reach::Later`] operations wait briefly to share a log
+    /// entry.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -147,7 +145,7 @@ impl<E: Environment> MetaGroup<E> {
         self.session_proposer.propose(now, operations, reach == Reach::Later)
     }
 
-    /// Counts the processes that had this node's disk: the number of this one.
+    /// The data directory's start counter for this process.
     #[must_use]
     pub const fn process_start(&self) -> u64 {
         self.session_proposer.start()
@@ -165,7 +163,7 @@ impl<E: Environment> MetaGroup<E> {
         self.level.retained_limits
     }
 
-    /// What became of this node's proposals.
+    /// Statistics of this node's proposals.
     #[must_use]
     pub fn proposal_stats(&self) -> &ProposalStats {
         self.proposals.stats()
@@ -176,14 +174,14 @@ impl<E: Environment> MetaGroup<E> {
         self.machine.applied().reached(log_index).await;
     }
 
-    /// Waits until this node and all others have applied a log entry, or can't act by a copy of
-    /// the state from before it: for one that is silent that takes a second.
+    /// Waits until every node has applied a log entry or lost its read lease. An unresponsive node
+    /// delays this by one second.
     pub async fn applied_everywhere(&self, log_index: u64) {
         let here = self.applied_here(log_index);
         futures::future::join(here, self.views.applied_by_others(log_index)).await;
     }
 
-    /// Waits until the due messages that wait for a verdict now have it, for three seconds at most.
+    /// Waits up to three seconds for pending wills and delayed messages to be validated.
     pub async fn verdicts_applied(&self) {
         let state = self.state();
         let Some((_, last)) = state.unjudged_numbers() else { return };
@@ -210,8 +208,7 @@ impl<E: Environment> MetaGroup<E> {
         &self.machine.segments
     }
 
-    /// Whether this node's disk is so full that nothing should be proposed that can be turned down,
-    /// and changes of it.
+    /// Watches whether disk space is so low that optional proposals should be rejected.
     #[must_use]
     pub fn is_disk_low(&self) -> watch::Receiver<bool> {
         self.writer.is_disk_low()
@@ -223,7 +220,7 @@ impl<E: Environment> MetaGroup<E> {
         self.machine.secret()
     }
 
-    /// What applied entries ask of this node's workers.
+    /// The effects of applied entries on local workers.
     #[must_use]
     pub fn session_events(&self) -> Arc<SessionEvents> {
         self.machine.session_events()
@@ -240,25 +237,25 @@ impl<E: Environment> MetaGroup<E> {
         })
     }
 
-    /// Who leads, and changes of it.
+    /// Watches the current leader.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
 
-    /// The policy as of the last applied entry, and its changes.
+    /// Watches the applied policy.
     #[must_use]
     pub fn policy(&self) -> watch::Receiver<AppliedPolicy> {
         self.machine.watch_policy()
     }
 
-    /// What the members have agreed to write, and its changes.
+    /// Watches the cluster's feature level.
     #[must_use]
     pub fn feature_level(&self) -> watch::Receiver<u16> {
         self.machine.watch_feature_level()
     }
 
-    /// Raises the feature level before the next periodic look would. Only a leader can.
+    /// On the leader, raises the feature level without waiting for the periodic check.
     pub async fn raise_level_if_due(&self) {
         self.level.raise_if_due().await;
     }
@@ -278,18 +275,18 @@ impl<E: Environment> MetaGroup<E> {
             if left.is_zero() {
                 return false;
             }
-            // Links come and go without a change of the metrics.
+            // Link changes do not update the metrics, so poll as well.
             let pause = E::Runtime::timeout(left.min(STATUS_POLL), metrics.changed());
             let _ = pause.await;
         }
         true
     }
 
-    /// Waits until consensus has stopped for good, which only a failed disk or a bug causes;
-    /// returns why. The broker must then stop: it can't keep its word.
+    /// Waits for a fatal Raft error (a disk failure or a bug) and returns it. The broker must then
+    /// stop, because it cannot uphold its guarantees.
     pub async fn failure(&self) -> String {
-        // The other metrics change with every log entry, and who waits for a change of them, on
-        // another thread, is woken for each. These end with consensus, whatever ends it.
+        // The full metrics would wake this thread on every log entry. The server metrics channel
+        // also closes whenever Raft stops.
         let mut server = self.raft.server_metrics();
         while server.changed().await.is_ok() {}
         match &self.raft.metrics().borrow_watched().running_state {
@@ -298,11 +295,11 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Stops without a word to the others, as a crash would; what is queued for the disk is
-    /// written. For tests, and for a broker whose disk has failed.
+    /// Stops without notifying peers, like a crash, but flushes queued writes. Used in tests and
+    /// after a disk failure.
     pub async fn abandon(&self) {
         if self.raft.shutdown().await.is_err() {
-            tracing::error!("consensus ended with a panic");
+            tracing::error!("the Raft task panicked");
         }
         let writer = self.writer.clone();
         let closed = E::blocking(move || {
@@ -310,12 +307,12 @@ impl<E: Environment> MetaGroup<E> {
             Ok(())
         });
         if closed.await.is_err() {
-            tracing::error!("closing the log failed");
+            tracing::error!("cannot close the write-ahead log");
         }
     }
 
-    /// Leaves in good order: hands leadership to another voter first, then stops, and writes
-    /// what is queued. The links must still be up.
+    /// Shuts down gracefully: transfers leadership, stops, and flushes queued writes. The links
+    /// must still be up.
     pub async fn shutdown(&self) {
         let status = self.status();
         if status.role == MetaRole::Leader && self.best_successor(&status).is_some() {
@@ -327,10 +324,10 @@ impl<E: Environment> MetaGroup<E> {
                             && status.leader.is_some_and(|leader| leader != this)
                     };
                     if !self.wait_for(TRANSFER_TIMEOUT, is_handed_over).await {
-                        tracing::warn!(node_id = %to, "leadership was not taken over in time");
+                        tracing::warn!(node_id = %to, "leadership transfer timed out");
                     }
                 }
-                Err(error) => tracing::warn!(%error, "leadership can't be handed over"),
+                Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
             }
         }
         self.abandon().await;

@@ -1,4 +1,4 @@
-//! openraft's network over the peer links: the asking side.
+//! The Raft RPC client, on top of the peer links.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::frame::FRAME_BODY_BYTES_MAX;
 use crate::link_types::LinkError;
 use crate::storage::{Listed, Segments, SnapshotContent};
 
-/// Kinds of the frames that carry consensus.
+/// Raft frame kinds.
 pub(super) mod kind {
     use crate::frame::FrameKind;
 
@@ -32,52 +32,50 @@ pub(super) mod kind {
     pub(in crate::meta) const PROPOSE: u8 = APPEND + 5;
     /// Answered when the entry of this index is applied.
     pub(in crate::meta) const APPLIED: u8 = APPEND + 6;
-    /// Answered by the leader: how new the asker's copy of the state must be.
+    /// Requests a read lease. The leader returns the index that the requester must apply.
     pub(in crate::meta) const CONFIRM: u8 = APPEND + 7;
-    /// Answered by the leader when a node has applied the entry of this index, or has no copy of
-    /// the state that counts.
+    /// Answered by the leader once a node has applied this index or its read lease has expired.
     pub(in crate::meta) const APPLIED_BY: u8 = APPEND + 8;
     /// Answered when all workers enforce the policy of this serial. Since feature level 4.
     pub(in crate::meta) const ENFORCED: u8 = APPEND + 9;
-    /// `[u64 segment][u64 offset][bytes]`, answered with the bytes that the peer has of that segment.
+    /// `[u64 segment][u64 offset][bytes]`. Returns the length of the peer's copy of the segment.
     /// Since feature level 7.
     pub(in crate::meta) const SEGMENT: u8 = APPEND + 10;
     /// Answered when the node's wills up to this index have reached its peers. Since feature level 7.
     pub(in crate::meta) const ROUTED: u8 = APPEND + 12;
-    /// The key of a stream's chunk, answered with its body, or with nothing if the peer's copy is
-    /// damaged too. Since feature level 8.
+    /// Requests a stream chunk by key. The response is empty if the peer's copy is also corrupt.
+    /// Since feature level 8.
     pub(in crate::meta) const CHUNK: u8 = APPEND + 13;
 }
 
 /// Content bytes of one part of a snapshot.
 const SNAPSHOT_PART_BYTES: usize = 1 << 20;
 
-/// Longest wait for a part of a snapshot to be taken; the last one is taken when the whole is
-/// installed and synced.
+/// Timeout per snapshot part. The last part includes installing and syncing the snapshot.
 const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Longest wait for entries to be taken and synced. A link that has gone answers at once; who waits
-/// for less sends everything again to a disk that is slow already.
+/// Timeout for a follower to append and sync entries. A closed link fails immediately, and a
+/// shorter timeout would only resend entries to a slow disk.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Encoded bytes of entries in one request, roughly; one entry always fits.
 const APPEND_BYTES_MAX: usize = 4 << 20;
 
-/// One part of a snapshot on its way.
+/// One part of a snapshot transfer.
 #[derive(serde::Serialize, serde::Deserialize)]
 pub(super) struct SnapshotPart {
     /// The sender's vote: the leader on whose behalf it is sent.
     pub(super) vote: VoteForm,
     pub(super) meta: SnapshotMetaForm,
-    /// Bytes of the whole.
+    /// Total snapshot size.
     pub(super) total_bytes: u64,
-    /// Where this part belongs; 0 starts anew.
+    /// This part's offset; 0 restarts the transfer.
     pub(super) offset: u64,
     /// Length of the content that follows the encoded part.
     pub(super) content_bytes: u32,
 }
 
-/// Makes the handles through which openraft reaches other nodes.
+/// Creates openraft's per-node RPC clients.
 pub(super) struct NetworkFactory<E: Environment> {
     pub(super) links: E::Links,
     pub(super) segments: Arc<Segments>,
@@ -95,7 +93,7 @@ impl<E: Environment> RaftNetworkFactory<TypeConfig<E>> for NetworkFactory<E> {
     }
 }
 
-/// The way to one node; the link behind it may come and go.
+/// The RPC client for one node. It survives reconnections.
 pub(super) struct Network<E: Environment> {
     links: E::Links,
     segments: Arc<Segments>,
@@ -136,7 +134,7 @@ impl<E: Environment> Network<E> {
         self.call(kind, &body, option.soft_ttl(), action).await
     }
 
-    /// Sends what the peer lacks of a segment.
+    /// Sends the part of a segment that the peer is missing.
     async fn send_segment(&self, segment: &Listed) -> io::Result<()> {
         let (mut offset, mut part) = (0u64, Vec::new());
         loop {
@@ -144,13 +142,13 @@ impl<E: Environment> Network<E> {
             let answer = self.links.request(self.target, kind::SEGMENT, &body);
             let answer = E::Runtime::timeout(SNAPSHOT_PART_TIMEOUT, answer).await;
             let answer = answer.or(Err(io::ErrorKind::TimedOut))?.map_err(io::Error::other)?;
-            offset = decode_form("bytes of a segment", &answer)?;
+            offset = decode_form("segment length", &answer)?;
             if offset >= segment.range.bytes() {
                 return Ok(());
             }
             let (segment, segments) = (segment.clone(), Arc::clone(&self.segments));
             part = E::blocking(move || {
-                // Damage must not replace a peer's good copy.
+                // Corrupt data must not replace a peer's good copy.
                 if part.is_empty()
                     && let Err(source) = segment.check()
                 {
@@ -193,11 +191,11 @@ impl<E: Environment> Network<E> {
             let answer: Option<SnapshotResponse<TypeConfig<E>>> =
                 self.call(kind::SNAPSHOT, &body, timeout, RPCTypes::InstallSnapshot).await?;
             offset += read.len() as u64;
-            // An answer before the last part turns the snapshot down for its vote.
+            // A response before the last part rejects the snapshot because of its vote.
             match answer {
                 Some(response) => return Ok(response),
                 None if offset < content.bytes() => {}
-                None => return Err(unreachable("snapshot was taken but not installed")),
+                None => return Err(unreachable("snapshot was received but not installed")),
             }
         }
     }
@@ -211,7 +209,7 @@ fn link_error<E: Environment>(error: &LinkError) -> RPCError<TypeConfig<E>> {
     unreachable(&error.to_string())
 }
 
-/// Takes so many entries from the front as fit one frame; true when some are left out.
+/// Truncates `entries` to fit one frame. Returns true if any were removed.
 fn cut_to_frame(entries: &mut Vec<Entry>) -> bool {
     let mut bytes = 0;
     for (position, entry) in entries.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What became of a node's proposals, for its metrics. Pure.
+//! Raft proposal metrics. Pure.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use super::proposals::ProposeError;
 use broker_process::latency::Latency;
 
-/// Proposals that this node has made since its start; one may hold many operations on sessions.
+/// This node's proposals since startup. Each may contain many session operations.
 #[derive(Debug, Default)]
 pub struct ProposalStats {
-    /// Those that were committed: until they were applied where they were written.
+    /// Latency of committed proposals, until applied on the leader.
     pub committed: Latency,
-    /// Those that were not, by why.
+    /// Failed proposals by reason.
     failed: [AtomicU64; ProposeError::REASONS.len()],
 }
 
 impl ProposalStats {
-    /// How many have failed, by why.
+    /// Returns the failure counts by reason.
     #[must_use]
     pub fn failed(&self) -> [(&'static str, u64); ProposeError::REASONS.len()] {
         let mut read = ProposeError::REASONS.map(|reason| (reason, 0));
@@ -39,7 +39,7 @@ impl ProposalStats {
 }
 
 impl ProposeError {
-    /// The reasons in metrics, by [`Self::reason`].
+    /// Metric labels, indexed by [`Self::reason`].
     const REASONS: [&str; 5] = ["unavailable", "timed_out", "overloaded", "too_long", "invalid"];
 
     const fn reason(&self) -> usize {

@@ -1,5 +1,4 @@
-//! Proposals: a command on its way to its outcome, and the queue in which it waits for the
-//! proposer of this node.
+//! Raft proposals, their results, and the queue that feeds this node's proposer.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,96 +18,95 @@ use crate::environment::Environment;
 use crate::frame::FRAME_BODY_BYTES_MAX;
 use crate::replier::Replier;
 
-/// Proposals that may wait, forwarded ones counting as one each.
+/// Maximum queued proposals. A forwarded batch counts as one.
 const QUEUE_MAX: usize = 16_384;
 
-/// Bytes of the proposals that may wait.
+/// Maximum total size of queued proposals.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
-/// Longest encoded command between brokers: it goes to others, alone in a log entry if need be, in
-/// one frame, with room for what consensus adds. The largest packet that a cluster takes fits. A
-/// larger policy change is to be made in steps.
+/// Maximum encoded command size in a cluster: one frame, less Raft overhead. The largest allowed
+/// packet fits. Larger policy changes must be split.
 pub const COMMAND_BYTES_MAX: usize = FRAME_BODY_BYTES_MAX - (64 << 10);
 
-/// How long a proposal is tried, from the moment it was made.
+/// Total timeout for a proposal, including retries.
 pub const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A committed and applied command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposed {
-    /// What became of it.
+    /// The result of applying the command.
     pub outcome: Outcome,
     /// The log entry that it was part of.
     pub log_index: u64,
 }
 
-/// Why a command has no outcome.
+/// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// No leader was found in time; the command was not submitted.
     #[error("the cluster has no leader that can be reached; try again")]
     Unavailable,
-    /// It was submitted, but its outcome did not come in time: it may still take effect.
+    /// The command was submitted but not confirmed in time. It may still take effect.
     #[error("the command was not confirmed in time; it may still take effect")]
     TimedOut,
-    /// Too much waits already.
-    #[error("too many proposals wait; try again later")]
+    /// The proposal queue is full.
+    #[error("too many pending proposals; try again later")]
     Overloaded,
     /// The command is too long.
-    #[error("command of {bytes} bytes is longer than {max}: make the change in steps")]
+    #[error("command of {bytes} bytes is longer than {max}: split the change")]
     TooLong {
         /// Its length.
         bytes: usize,
-        /// The longest that there may be.
+        /// The maximum length.
         max: usize,
     },
     /// The command can't be encoded.
-    #[error("encode the command: {reason}")]
+    #[error("cannot encode the command: {reason}")]
     Invalid {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
-/// A moment, as the environment's runtime counts it.
+/// The runtime's instant type.
 pub(super) type InstantOf<E> = <<E as Environment>::Runtime as AsyncRuntime>::Instant;
 
 pub(super) type Answer = Result<Proposed, ProposeError>;
 
-/// Commands that stay together, with whoever waits for them.
+/// Commands that are committed together, and their requester.
 pub(super) struct Unit<E: Environment> {
     pub(super) items: Bytes,
     pub(super) count: usize,
     pub(super) origin: Origin,
-    /// When it is given up. A forwarded unit needs that too: all others wait behind it.
+    /// Forwarded proposals need a deadline too, because they block the queue.
     pub(super) deadline: InstantOf<E>,
-    /// Whether it can wait a moment for others to share its log entry with.
+    /// Whether it may be delayed briefly to share a log entry.
     pub(super) can_wait: bool,
-    /// Whether a try may have put it into the log: nothing was heard of what became of it.
+    /// Whether an attempt with an unknown result may have appended it to the log.
     pub(super) is_unclear: bool,
 }
 
-/// Who waits for a unit.
+/// The requester of a proposal.
 pub(super) enum Origin {
     Local {
         answer: oneshot::Sender<Answer>,
     },
-    /// From a node that takes this one for the leader. Written in that term or not at all: the
-    /// node tries again elsewhere, and a late first try would undo a later change.
+    /// Forwarded by a follower. Written in the same term or not at all: the follower retries
+    /// elsewhere, and a late first attempt would undo a later change.
     Forwarded {
         replier: Replier,
         term: u64,
     },
 }
 
-/// The leader's answer to forwarded proposals.
+/// The leader's response to forwarded proposals.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum ForwardAnswer {
     Committed { log_index: u64, outcomes: Vec<Outcome> },
     NotLeader,
 }
 
-/// Where proposals wait. Cheap to clone.
+/// The queue of pending proposals. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ProposalQueue<E: Environment> {
     sender: mpsc::Sender<Unit<E>>,
@@ -118,8 +116,8 @@ pub(super) struct ProposalQueue<E: Environment> {
 }
 
 impl<E: Environment> ProposalQueue<E> {
-    /// The queue, what comes out of it, and the bytes in it, which whoever takes them out
-    /// subtracts once they are settled.
+    /// Returns the queue, its receiver and its byte count, which the consumer decrements as
+    /// proposals complete.
     pub(super) fn new(
         command_bytes_max: usize,
     ) -> (Self, mpsc::Receiver<Unit<E>>, Arc<AtomicUsize>) {
@@ -130,7 +128,7 @@ impl<E: Environment> ProposalQueue<E> {
         (queue, receiver, queued_bytes)
     }
 
-    /// Queues a command at once; the future gives the outcome.
+    /// Queues a command immediately. The future resolves to its outcome.
     pub(super) fn propose(
         &self,
         command: &Command,
@@ -138,7 +136,7 @@ impl<E: Environment> ProposalQueue<E> {
         self.propose_when(command, false)
     }
 
-    /// As [`Self::propose`]; one that can wait does so for others.
+    /// Like [`Self::propose`], optionally with a delay for batching.
     pub(super) fn propose_when(
         &self,
         command: &Command,
@@ -157,7 +155,7 @@ impl<E: Environment> ProposalQueue<E> {
         }
     }
 
-    /// What became of proposals until now.
+    /// Proposal statistics since startup.
     pub(super) fn stats(&self) -> &ProposalStats {
         &self.stats
     }
@@ -183,7 +181,7 @@ impl<E: Environment> ProposalQueue<E> {
         }
     }
 
-    /// Queues what another node forwards.
+    /// Queues proposals forwarded by another node.
     pub(super) fn take_forwarded(&self, raft: &Raft<E>, body: Bytes, replier: Replier) {
         let (state, term) = {
             let metrics = raft.metrics();
@@ -195,7 +193,7 @@ impl<E: Environment> ProposalQueue<E> {
             return;
         }
         let Some((items, count)) = decode_forwarded(body) else {
-            replier.fail("forwarded proposals can't be read: run the same version");
+            replier.fail("cannot decode forwarded proposals: run the same version");
             return;
         };
         let origin = Origin::Forwarded { replier, term };
@@ -204,14 +202,14 @@ impl<E: Environment> ProposalQueue<E> {
             self.queue(Unit { items, count, origin, deadline, can_wait: false, is_unclear: false })
             && let Origin::Forwarded { replier, .. } = unit.origin
         {
-            replier.fail("too many proposals wait");
+            replier.fail("too many pending proposals");
         }
     }
 
     fn queue(&self, unit: Unit<E>) -> Result<(), Box<Unit<E>>> {
         let bytes = unit.items.len();
         let queued = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        // A single one may be longer, where the configuration lets packets be.
+        // A single proposal may exceed the limit, if the configured packet size allows it.
         let result = match queued == 0 || queued + bytes <= QUEUED_BYTES_MAX {
             true => self.sender.try_send(unit).map_err(|error| Box::new(error.into_inner())),
             false => Err(Box::new(unit)),

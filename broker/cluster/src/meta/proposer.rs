@@ -1,11 +1,9 @@
-//! From a command to its outcome: gathers what waits into one log entry, here when this node
-//! leads, else by way of the leader.
+//! Batches proposals into log entries, and writes them locally or forwards them to the leader.
 //!
-//! One entry of a node is under way at a time, and what comes meanwhile makes the next one. So
-//! proposals of a node are committed in the order in which they were made, also when one has to
-//! be tried again, and the more there is to do, the more shares one fsync. A leader begins
-//! an entry behind one of several commands some milliseconds after that one at the earliest, unless
-//! [`ENTRY_BYTES_ENOUGH`] have come.
+//! Each node has one entry in flight; proposals that arrive meanwhile form the next. This preserves
+//! their order across retries, and shares each fsync more widely as load rises. After an entry with
+//! several commands, the leader delays the next by a few milliseconds, unless
+//! [`ENTRY_BYTES_ENOUGH`] have accumulated.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,66 +28,63 @@ use super::proposals::{
 use super::type_config::Raft;
 use crate::environment::{Environment, PeerLinks};
 
-/// Bytes that the proposals of a log entry have together; a longer one makes an entry alone, so
-/// that no entry is longer than what peers' frames carry.
+/// Maximum batch size per log entry. A larger proposal gets its own entry, so that every entry fits
+/// in a peer frame.
 const ENTRY_BYTES: usize = 512 << 10;
 
-/// Proposals after which no more join a log entry.
+/// Maximum proposals per log entry.
 const ENTRY_UNITS: usize = 4096;
 
-/// Bytes of proposals for which a log entry does not wait any longer.
+/// Batch size at which an entry is written without further delay.
 const ENTRY_BYTES_ENOUGH: usize = 32 << 10;
 
-/// Commands of an entry behind which the next one waits for no tick: those of a client that waits for
-/// each acknowledgement, and of the subscriber that it sends to.
+/// Entries with at most this many commands cause no batching delay. That covers one synchronous
+/// publisher and its subscriber.
 const COMMANDS_FEW: usize = 2;
 
-/// Least time between the beginnings of two log entries of a leader: so much for each command more
-/// that the first one has, up to [`TICK_MAX`]. What an entry costs (a round to the others, an fsync on
-/// each) is shared by all that has come meanwhile.
+/// Batching delay per additional command in the leader's previous entry, up to [`TICK_MAX`]. It
+/// amortises the round trip and fsyncs of an entry.
 const TICK_STEP: Duration = Duration::from_millis(1);
 
-/// The longest of these times.
+/// Maximum batching delay.
 const TICK_MAX: Duration = Duration::from_millis(5);
 
-/// Longest wait of proposals that nobody waits for, such as acknowledgements of subscribers, for others to
-/// share a log entry with.
+/// Maximum batching delay for non-urgent proposals, such as subscriber acknowledgements.
 const COMPANY_MAX: Duration = Duration::from_millis(10);
 
-/// Longest wait with an entry while this node's disk is too slow for what its queues hold. What
-/// publishers may have on their way is bounded, so that this holds them back; acknowledgements, which
-/// make room, still get through.
+/// Maximum delay per entry while spilling to disk lags. It slows publishers, whose in-flight
+/// windows are bounded, while acknowledgements, which free space, still get through.
 const HOLD_MAX: Duration = Duration::from_millis(200);
 
-/// Between two looks whether the disk has caught up.
+/// Interval between checks that the disk has caught up.
 const HOLD_PAUSE: Duration = Duration::from_millis(10);
 
-/// As [`TICK_STEP`], for each client that an entry has brought to its session: whoever comes back in
-/// numbers attaches, subscribes and leaves at the same time as others.
+/// Like [`TICK_STEP`], per client attached by an entry. It batches the attach, subscribe and detach
+/// operations of a reconnect storm.
 const ARRIVAL_STEP: Duration = Duration::from_micros(250);
 
-/// The longest of these times: those who are in, and publish meanwhile, wait no longer.
+/// Maximum of that delay, which bounds the added latency for connected publishers.
 const ARRIVAL_TICK_MAX: Duration = Duration::from_millis(2);
 
-/// Clients of an entry behind which the next one waits for nobody.
+/// Entries that attach at most this many clients cause no delay.
 const ARRIVALS_FEW: usize = 1;
 
-/// Wait before another try when nothing else has woken the proposer.
+/// Retry delay, unless another event wakes the proposer first.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// What the proposer works with.
+/// The task that batches and submits proposals.
 pub(super) struct Proposer<E: Environment> {
     raft: Raft<E>,
     links: E::Links,
     messages: E::Messages,
     limits: RetainedLimits,
     receiver: mpsc::Receiver<Unit<E>>,
-    /// Taken out of the queue for the next entry.
+    /// Already dequeued for the next entry.
     next: Option<Unit<E>>,
     queued_bytes: Arc<AtomicUsize>,
-    /// Deadlines up to this one are of proposals made before one was given up for the last time.
+    /// Proposals with deadlines up to this one predate the most recent timeout.
     given_up: Option<InstantOf<E>>,
-    /// When the next entry of this node may begin, while it leads.
+    /// On the leader: the earliest start of the next entry.
     next_entry: Option<InstantOf<E>>,
 }
 
@@ -118,7 +113,7 @@ impl<E: Environment> Proposer<E> {
         (proposer, queue)
     }
 
-    /// Works until every queue handle is gone.
+    /// Runs until every queue handle is dropped.
     pub(super) async fn run(mut self) {
         while let Some(units) = self.take_units().await {
             let bytes = units.iter().map(|unit| unit.items.len()).sum();
@@ -128,7 +123,7 @@ impl<E: Environment> Proposer<E> {
         }
     }
 
-    /// What makes the next log entry; `None` when there is nobody left to propose.
+    /// Collects the next entry's proposals; `None` once the queue is closed.
     async fn take_units(&mut self) -> Option<Vec<Unit<E>>> {
         let first = match self.next.take() {
             Some(unit) => unit,
@@ -150,8 +145,8 @@ impl<E: Environment> Proposer<E> {
         Some(units)
     }
 
-    /// What else joins the entry that has so many bytes: what waits already and, until the leader's
-    /// next entry may begin, what comes. An entry for which nobody waits has until `company`.
+    /// Returns another proposal for the entry, waiting up to the leader's batching delay. A
+    /// non-urgent entry waits until `company`.
     async fn another_unit(
         &mut self,
         bytes: usize,
@@ -167,15 +162,14 @@ impl<E: Environment> Proposer<E> {
         E::Runtime::timeout_at(begins, self.receiver.recv()).await.ok().flatten()
     }
 
-    /// Tries until every unit has its answer.
+    /// Retries until every proposal has a result.
     async fn settle(&mut self, mut units: Vec<Unit<E>>) {
         loop {
             self.give_up_late(&mut units);
             if units.is_empty() {
                 return;
             }
-            // Only what is needed of them: a copy of all is made of many parts, and this is asked for
-            // each entry.
+            // This runs for each entry, so avoid cloning all the metrics.
             let (has_failed, state, term, leader) = {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();
@@ -199,7 +193,7 @@ impl<E: Environment> Proposer<E> {
                 written
             } else {
                 keep_local(&mut units);
-                // The leader gathers what the others forward.
+                // The leader batches forwarded proposals.
                 self.next_entry = None;
                 match leader.map(NodeId) {
                     Some(leader) if self.links.is_live(leader) => {
@@ -215,9 +209,8 @@ impl<E: Environment> Proposer<E> {
         }
     }
 
-    /// Turns down what has waited for too long, with all that was proposed before that moment: what
-    /// follows a lost proposal must not take effect, or a client that makes the lost one again would
-    /// see them out of order.
+    /// Fails timed-out proposals and all others made before the timeout. If their successors took
+    /// effect, a client's retry would be applied out of order.
     fn give_up_late(&mut self, units: &mut Vec<Unit<E>>) {
         let now = InstantOf::<E>::now();
         let is_late = |unit: &Unit<E>| match &unit.origin {
@@ -232,14 +225,14 @@ impl<E: Environment> Proposer<E> {
             Origin::Local { answer } => {
                 given_up.is_some_and(|given_up| unit.deadline <= given_up) || answer.is_closed()
             }
-            // Its node has given up before this one, and keeps its own order.
+            // The originating node has already timed out, and preserves its own ordering.
             Origin::Forwarded { .. } => unit.deadline <= now,
         }) {
             fail_unit(unit);
         }
     }
 
-    /// Writes a log entry here; `None` when this node doesn't lead after all.
+    /// Writes a log entry locally; `None` if this node is no longer leader.
     async fn write(&self, units: &mut [Unit<E>]) -> Option<(u64, Vec<Outcome>)> {
         if units.is_empty() {
             return None;
@@ -261,7 +254,7 @@ impl<E: Environment> Proposer<E> {
         }
     }
 
-    /// Has the leader write; `None` when it didn't, or didn't say.
+    /// Forwards proposals to the leader; `None` if they failed or the result is unknown.
     async fn forward(&self, leader: NodeId, units: &mut [Unit<E>]) -> Option<(u64, Vec<Outcome>)> {
         if units.is_empty() {
             return None;
@@ -269,13 +262,13 @@ impl<E: Environment> Proposer<E> {
         let body = encode_forwarded(units);
         let request = self.links.request(leader, kind::PROPOSE, &body);
         match E::Runtime::timeout_at(latest(units), request).await {
-            Ok(Ok(body)) => match decode_form("forward answer", &body) {
+            Ok(Ok(body)) => match decode_form("forward response", &body) {
                 Ok(ForwardAnswer::Committed { log_index, outcomes }) => {
                     return Some((log_index, outcomes));
                 }
                 Ok(ForwardAnswer::NotLeader) => return None,
                 Err(error) => {
-                    tracing::warn!(%error, node_id = %leader, "bad answer from the leader");
+                    tracing::warn!(%error, node_id = %leader, "invalid response from the leader");
                 }
             },
             Ok(Err(error)) => tracing::debug!(%error, "forwarding proposals failed"),
@@ -286,8 +279,8 @@ impl<E: Environment> Proposer<E> {
     }
 }
 
-/// Waits a little while messages come faster than the disk takes them: applying what comes next would
-/// add to them, and never waits itself.
+/// Applies backpressure while messages arrive faster than they spill to disk, because applying
+/// entries never blocks.
 pub(super) async fn hold_back<E: Environment>(messages: &E::Messages) {
     let until = InstantOf::<E>::now() + HOLD_MAX;
     while messages.is_behind() && InstantOf::<E>::now() < until {
@@ -295,14 +288,14 @@ pub(super) async fn hold_back<E: Environment>(messages: &E::Messages) {
     }
 }
 
-/// How long the next entry waits from the beginning of one that has so many commands.
+/// The batching delay after the start of an entry with this many commands.
 fn tick(commands: usize) -> Duration {
     let more = commands.saturating_sub(COMMANDS_FEW);
     let more = u32::try_from(more).unwrap_or(u32::MAX);
     TICK_STEP.saturating_mul(more).min(TICK_MAX)
 }
 
-/// Clients that came to their sessions.
+/// Counts the clients that attached to their sessions.
 fn arrivals(outcome: &Outcome) -> usize {
     let Outcome::Sessions { outcomes } = outcome else { return 0 };
     let is_arrival =
@@ -310,7 +303,7 @@ fn arrivals(outcome: &Outcome) -> usize {
     outcomes.iter().filter(is_arrival).count()
 }
 
-/// How long the next entry waits from the beginning of one that has brought so many clients.
+/// The batching delay after the start of an entry that attached this many clients.
 fn arrival_tick(arrivals: usize) -> Duration {
     let more = u32::try_from(arrivals.saturating_sub(ARRIVALS_FEW)).unwrap_or(u32::MAX);
     ARRIVAL_STEP.saturating_mul(more).min(ARRIVAL_TICK_MAX)
@@ -326,21 +319,20 @@ fn encode_forwarded<E: Environment>(units: &[Unit<E>]) -> BytesMut {
     body
 }
 
-/// When the last one that waits gives up.
+/// The latest deadline of these proposals.
 fn latest<E: Environment>(units: &[Unit<E>]) -> InstantOf<E> {
     let deadlines = units.iter().map(|unit| unit.deadline);
     deadlines.max().unwrap_or_else(|| InstantOf::<E>::now() + PROPOSE_TIMEOUT)
 }
 
-/// Nothing was heard of what became of this try. A later one that is turned down as a whole says
-/// nothing of it.
+/// Marks this attempt's result as unknown. A later rejection does not resolve it.
 fn mark_unclear<E: Environment>(units: &mut [Unit<E>]) {
     for unit in units {
         unit.is_unclear = true;
     }
 }
 
-/// Turns down forwarded units that were taken in another term.
+/// Rejects forwarded proposals that were received in another term.
 fn keep_of_term<E: Environment>(units: &mut Vec<Unit<E>>, current: u64) {
     for unit in units.extract_if(.., |unit| match &unit.origin {
         Origin::Local { .. } => false,
@@ -350,7 +342,7 @@ fn keep_of_term<E: Environment>(units: &mut Vec<Unit<E>>, current: u64) {
     }
 }
 
-/// Turns down all forwarded units: this node doesn't lead.
+/// Rejects all forwarded proposals, because this node is not leader.
 fn keep_local<E: Environment>(units: &mut Vec<Unit<E>>) {
     for unit in units.extract_if(.., |unit| matches!(unit.origin, Origin::Forwarded { .. })) {
         fail_unit(unit);
@@ -370,11 +362,11 @@ fn fail_unit<E: Environment>(unit: Unit<E>) {
                 true => ProposeError::TimedOut,
                 false => ProposeError::Unavailable,
             };
-            // Who proposed may have gone.
+            // The caller may have cancelled.
             let _ = answer.send(Err(error));
         }
         (Origin::Forwarded { replier, .. }, true) => {
-            replier.fail("it may be in the log of a leader that leads no longer");
+            replier.fail("leadership was lost; the proposal may be in the log");
         }
         (Origin::Forwarded { replier, .. }, false) => answer_not_leader(replier),
     }
@@ -391,7 +383,7 @@ fn answer<E: Environment>(units: Vec<Unit<E>>, log_index: u64, outcomes: Vec<Out
         match unit.origin {
             Origin::Local { answer } => {
                 if let Some(outcome) = outcomes.next() {
-                    // Who proposed may have gone.
+                    // The caller may have cancelled.
                     let _ = answer.send(Ok(Proposed { outcome, log_index }));
                 }
             }

@@ -1,4 +1,4 @@
-//! Fetches the damaged chunks of streams from peers, and serves theirs. IO. See ADR 23.
+//! Repairs corrupt stream chunks from peers, and serves their repair requests. IO. See ADR 23.
 
 use std::future::poll_fn;
 use std::io;
@@ -16,13 +16,13 @@ use super::MetaGroup;
 use super::network::kind;
 use crate::environment::{Environment, PeerLinks};
 
-/// Wait between two rounds while a chunk is damaged or lost.
+/// Delay between repair rounds while a chunk is corrupt or lost.
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
-/// Longest wait for a peer's copy.
+/// Timeout for fetching a peer's copy.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longest wait of a backup for one chunk, and the time between its looks.
+/// A backup's timeout per chunk, and its polling interval.
 const BACKUP_WAIT_MAX: Duration = Duration::from_secs(15);
 const BACKUP_LOOK: Duration = Duration::from_millis(10);
 
@@ -42,14 +42,18 @@ pub(super) async fn repair_chunks<E: Environment>(meta: MetaGroup<E>) {
         damaged.retain(|chunk| chunk.health() == Health::Damaged);
         if damaged.len() > known {
             let (stream, chunks) = (damaged[0].stream(), damaged.len());
-            tracing::warn!(stream, chunks, "parts of a stream can't be read here: check the disk");
+            tracing::warn!(
+                stream,
+                chunks,
+                "cannot read stream chunks on this broker: check the disk"
+            );
         }
         let (before, mut silent) = (store.repaired(), Vec::new());
         for chunk in &damaged {
             if let Some(segment) = chunk.take_damaged_segment() {
                 meta.messages().suspect(segment);
             }
-            // The copies stay in memory until the disk has taken them.
+            // Fetched copies stay in memory until they are written to disk.
             if meta.messages.is_behind() {
                 break;
             }
@@ -57,16 +61,19 @@ pub(super) async fn repair_chunks<E: Environment>(meta: MetaGroup<E>) {
         }
         known = damaged.iter().filter(|chunk| chunk.health() == Health::Damaged).count();
         if store.repaired() > before {
-            tracing::info!(chunks = store.repaired() - before, "peers have sent the damaged parts");
+            tracing::info!(
+                chunks = store.repaired() - before,
+                "repaired damaged chunks from peers"
+            );
             meta.messages().ask_for_snapshot();
         }
     }
 }
 
-/// Asks one member after another. Those that don't answer in time join `silent`, and are passed over.
+/// Tries each member in turn. Members that time out are added to `silent` and skipped.
 async fn repair<E: Environment>(meta: &MetaGroup<E>, chunk: &Arc<Chunk>, silent: &mut Vec<NodeId>) {
     let (state, own) = (meta.state(), Arc::clone(chunk));
-    // An error of the system may have passed.
+    // The I/O error may have been transient.
     if E::blocking(move || state.streams().load(&own).map_err(io::Error::other)).await.is_ok() {
         return;
     }
@@ -102,7 +109,7 @@ async fn repair<E: Environment>(meta: &MetaGroup<E>, chunk: &Arc<Chunk>, silent:
     }
 }
 
-/// The answer to [`kind::CHUNK`]. Blocks.
+/// Handles [`kind::CHUNK`]. Blocks.
 pub(super) fn serve_chunk(state: &ReplicatedState, key: &[u8]) -> io::Result<Bytes> {
     let chunk = state.streams().chunk(key).ok_or(io::ErrorKind::NotFound)?;
     match state.streams().load(&chunk) {
@@ -112,7 +119,7 @@ pub(super) fn serve_chunk(state: &ReplicatedState, key: &[u8]) -> io::Result<Byt
     }
 }
 
-/// Has a backup's thread wait for [`repair_chunks`].
+/// Lets a backup thread wait for [`repair_chunks`].
 #[derive(Debug)]
 pub(super) struct Repairs(pub(super) Arc<ReplicatedState>);
 

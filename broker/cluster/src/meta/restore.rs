@@ -1,5 +1,4 @@
-//! The whole state taken out for a backup, and a cluster founded from one. Layer: beside the group's
-//! handle.
+//! Exports the replicated state for a backup, and bootstraps a cluster from one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,16 +18,16 @@ use super::type_config::{LogId, MemberNode, SnapshotMeta, StoredMembership, Vote
 use crate::environment::{Environment, PeerLinks, SnapshotStorage};
 use crate::storage::{NewSnapshot, Segments, into_io};
 
-/// Longest wait until the founder leads: it is the only voter.
+/// Timeout for the restored node, the only voter, to become leader.
 const LEADS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Highest log index and term that a backup may name: the log goes on behind them.
+/// Highest log index and term allowed in a backup, so that the log can continue after them.
 const LOG_NUMBER_MAX: u64 = u64::MAX / 2;
 
 /// The whole state as of one log entry: cheap to take, expensive to write.
 #[derive(Debug, Clone)]
 pub struct StateCopy {
-    /// The entry.
+    /// The entry's index.
     pub log_index: u64,
     /// Its term.
     pub log_term: u64,
@@ -37,8 +36,8 @@ pub struct StateCopy {
     _erasures: Erasures,
 }
 
-/// A copy of the state keeps the messages that are erased meanwhile in their segments. This has them
-/// compacted afterwards.
+/// Triggers compaction after a state copy is dropped, because the copy pins erased messages in
+/// their segments.
 #[derive(Debug, Clone)]
 struct Erasures {
     segments: Arc<Segments>,
@@ -54,7 +53,7 @@ impl Drop for Erasures {
 }
 
 impl StateCopy {
-    /// Writes the state. Takes its time.
+    /// Writes the state. May be slow.
     ///
     /// # Errors
     /// `out` fails.
@@ -66,13 +65,13 @@ impl StateCopy {
 /// Why state from a backup can't be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
-    /// No log gets so far.
+    /// The log index or term is implausibly high.
     #[error(
-        "the backup says that it is of log index {log_index} and term {log_term}, beyond \
-         {LOG_NUMBER_MAX}: its header is not what a broker wrote; take another backup"
+        "invalid backup header: log index {log_index} and term {log_term} must not exceed \
+         {LOG_NUMBER_MAX}; use another backup"
     )]
     OutOfRange {
-        /// The entry.
+        /// The entry's index.
         log_index: u64,
         /// Its term.
         log_term: u64,
@@ -82,7 +81,7 @@ pub enum CheckError {
     State(#[from] SnapshotError),
 }
 
-/// State from a backup that was looked at and can be used.
+/// Validated state from a backup.
 #[derive(Debug, Clone)]
 pub struct CheckedState {
     log_index: u64,
@@ -91,10 +90,10 @@ pub struct CheckedState {
 }
 
 impl CheckedState {
-    /// Looks at it. Takes its time.
+    /// Validates the state. May be slow.
     ///
     /// # Errors
-    /// It can't be read, or names an entry that no log reaches.
+    /// The state is unreadable, or its log index or term is out of range.
     pub fn check(log_index: u64, log_term: u64, content: FileRange) -> Result<Self, CheckError> {
         if log_index.max(log_term) > LOG_NUMBER_MAX {
             return Err(CheckError::OutOfRange { log_index, log_term });
@@ -120,7 +119,7 @@ impl<E: Environment> MetaGroup<E> {
         })
     }
 
-    /// A file for a backup's state on its way in. It is removed when nobody reads it any more. Blocks.
+    /// Creates a temporary file for an incoming backup, removed after its last reader. Blocks.
     ///
     /// # Errors
     /// The disk fails.
@@ -128,8 +127,8 @@ impl<E: Environment> MetaGroup<E> {
         self.machine.store.begin(self.machine.group, &[]).map_err(into_io)
     }
 
-    /// Founds the cluster from a backup's state, with this node as its only voter. The log goes on
-    /// behind the backup's entry: it is as if its last leader had sent the state, and had gone.
+    /// Bootstraps the cluster from a backup, with this node as its only voter. The log continues
+    /// after the backup's entry, as if a former leader had sent it as a snapshot.
     ///
     /// # Errors
     /// `AlreadyInitialised` when the node has ever voted or written a log entry; `Stopped`;
@@ -152,7 +151,7 @@ impl<E: Environment> MetaGroup<E> {
             last_log_id: Some(last_log_id),
             last_membership: StoredMembership::new(Some(last_log_id), membership),
         };
-        // Nobody has the node id 0.
+        // No node has ID 0.
         let vote = Vote::from_form(VoteForm::committed(log_term, 0));
         let vote = vote.map_err(|error| stopped(error.to_string()))?;
         let snapshot = self.machine.write_snapshot(meta, content).await;

@@ -1,4 +1,4 @@
-//! openraft's network over the peer links: the answering side.
+//! The Raft RPC server, on top of the peer links.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,17 +26,16 @@ use crate::replier::Replier;
 use crate::storage::{GroupId, NewSnapshot, Segments};
 use broker_process::sync::lock;
 
-/// Largest snapshot taken from a peer: it goes to disk, not to memory.
+/// Maximum size of a received snapshot. It is streamed to disk.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 30;
 
-/// A longer AppendEntries has entries: what comes of them may have to wait for the disk. A heartbeat
-/// never does.
+/// A larger AppendEntries contains entries and may wait for the disk. Heartbeats never wait.
 const ENTRIES_BYTES_MIN: usize = 1024;
 
-/// Answers what other nodes' consensus asks.
+/// Handles Raft RPCs from other nodes.
 pub(super) struct RaftService<E: Environment> {
     pub(super) raft: Raft<E>,
-    /// Where queued messages go.
+    /// Storage for queued messages.
     pub(super) messages: E::Messages,
     pub(super) proposals: ProposalQueue<E>,
     pub(super) log: LogStore<E>,
@@ -59,8 +58,8 @@ impl<E: Environment> Heard<E> {
         *lock(&self.0) = Some((from, InstantOf::<E>::now()));
     }
 
-    /// Whether `node` was the last one, no longer ago than `within`. A node that was removed, or
-    /// that a partition cuts off, still believes in its last leader but no longer hears it.
+    /// Whether the last contact was from `node`, at most `within` ago. A removed or partitioned
+    /// node still remembers its last leader, but receives nothing from it.
     pub(super) fn is_recent(&self, node: NodeId, within: Duration) -> bool {
         lock(&self.0).is_some_and(|(from, at)| from == node && at.elapsed() <= within)
     }
@@ -110,8 +109,7 @@ impl<E: Environment> PeerHandler for RaftService<E> {
             });
             return;
         }
-        // The runtime polls new tasks in the order of their making, so requests of one link
-        // reach openraft in the order in which they came.
+        // The runtime polls new tasks in spawn order, so a link's requests reach openraft in order.
         let messages =
             (kind == kind::APPEND && body.len() > ENTRIES_BYTES_MIN).then(|| self.messages.clone());
         spawn::<E>(async move {
@@ -142,10 +140,10 @@ fn take_segment(segments: &Segments, mut body: &[u8]) -> io::Result<Bytes> {
     encode_form(&segments.receive(id, offset, body)?)
 }
 
-/// Takes a part of a snapshot; with the last one, installs it.
+/// Receives a snapshot part, and installs the snapshot after the last one.
 ///
-/// What the answer covers must outlast this process: the leader never goes back behind it. openraft
-/// turns down what is applied here already, or is being installed, without a wait for the disk.
+/// Everything that the response covers must be durable, because the leader never resends it.
+/// openraft skips a snapshot that is already applied or being installed, without syncing.
 async fn take_snapshot<E: Environment>(
     raft: &Raft<E>,
     incoming: &IncomingSnapshots<E>,
@@ -185,11 +183,11 @@ async fn answer<E: Environment>(raft: &Raft<E>, kind: u8, body: &Bytes) -> io::R
             let request = decode("TransferLeader", body)?;
             encode(&raft.handle_transfer_leader(request).await.map_err(io::Error::other)?)
         }
-        kind => Err(io::Error::other(format!("consensus has no frames of kind {kind}"))),
+        kind => Err(io::Error::other(format!("unknown Raft frame kind {kind}"))),
     }
 }
 
-/// Snapshots on their way from other nodes, each in a file of its own.
+/// Snapshots being received from other nodes, each in its own file.
 pub(super) struct IncomingSnapshots<E: Environment> {
     store: E::Snapshots,
     segments: Arc<Segments>,
@@ -212,27 +210,27 @@ impl<E: Environment> IncomingSnapshots<E> {
         lock(&self.snapshots).remove(&node);
     }
 
-    /// Adds a part to the snapshot on its way from that node; gives it once it is whole.
+    /// Appends a part to the node's incoming snapshot, and returns the snapshot once complete.
     async fn take_part(
         &self,
         from: NodeId,
         body: &Bytes,
     ) -> io::Result<Option<(VoteForm, Snapshot)>> {
-        // The content stands behind the encoded part; postcard leaves it alone.
+        // The content follows the encoded header; postcard ignores trailing bytes.
         let part: SnapshotPart = decode_form("snapshot part", body)?;
         let SnapshotPart { vote, meta, total_bytes, offset, content_bytes } = part;
         let Some(start) = body.len().checked_sub(content_bytes as usize) else {
-            return Err(invalid("snapshot part is shorter than it says"));
+            return Err(invalid("snapshot part is truncated"));
         };
         if total_bytes > SNAPSHOT_BYTES_MAX {
             return Err(invalid("snapshot is too large"));
         }
         let earlier = lock(&self.snapshots).remove(&from).filter(|_| offset > 0);
         if offset > 0 && earlier.is_none() {
-            return Err(invalid("snapshot part comes without those before it"));
+            return Err(invalid("earlier snapshot parts are missing"));
         }
         if earlier.as_ref().is_some_and(|earlier| earlier.bytes != offset) {
-            return Err(invalid("snapshot part does not follow the one before it"));
+            return Err(invalid("snapshot part is out of order"));
         }
         let (store, meta) = (self.store.clone(), SnapshotMeta::from_form(meta)?);
         let (content, segments) = (body.slice(start..), Arc::clone(&self.segments));
@@ -256,7 +254,7 @@ impl<E: Environment> IncomingSnapshots<E> {
         })
         .await?;
         if let Some(incoming) = incoming {
-            // One that was begun meanwhile goes on instead.
+            // A transfer that started meanwhile takes precedence.
             lock(&self.snapshots).entry(from).or_insert(incoming);
         }
         Ok(whole.map(|snapshot| (vote, snapshot)))

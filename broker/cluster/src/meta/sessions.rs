@@ -1,5 +1,4 @@
-//! Operations on durable sessions on their way through the log, and what applying them here asks
-//! of this node's workers.
+//! Proposes durable session operations, and collects their effects for the local workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +16,7 @@ use super::proposals::{ProposalQueue, ProposeError};
 use crate::environment::Environment;
 use broker_process::sync::lock;
 
-/// What this process proposes for durable sessions, in order.
+/// Proposes this process's durable session operations in order.
 #[derive(Clone)]
 pub(super) struct SessionProposer<E: Environment> {
     node: NodeId,
@@ -27,15 +26,15 @@ pub(super) struct SessionProposer<E: Environment> {
     batches: Arc<Mutex<Batches>>,
 }
 
-/// Numbers of batches: each is queued in the order of its number.
+/// Batch sequence numbers. Batches are queued in sequence order.
 #[derive(Default)]
 struct Batches {
     last: u64,
-    /// Those without an answer.
+    /// Batches without a result yet.
     open: BTreeSet<u64>,
 }
 
-/// Settles a batch when it is answered, or when nobody waits any more. Until then the state keeps the
+/// Settles a batch on completion or cancellation. Until then, the replicated state keeps the
 /// outcomes of all later batches.
 struct OpenBatch {
     batches: Arc<Mutex<Batches>>,
@@ -51,7 +50,7 @@ impl Drop for OpenBatch {
 /// Committed operations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionsProposed {
-    /// What became of each, in order.
+    /// The outcome of each operation, in order.
     pub outcomes: Vec<OperationOutcome>,
     /// The log entry that they were part of.
     pub log_index: u64,
@@ -67,13 +66,12 @@ impl<E: Environment> SessionProposer<E> {
         Self { node, start, limits, queue, batches: Arc::default() }
     }
 
-    /// Number of this process.
+    /// This process's start counter.
     pub(super) const fn start(&self) -> u64 {
         self.start
     }
 
-    /// Queues operations at once; the future gives what became of them. Those that can wait do so for
-    /// others.
+    /// Queues operations immediately and resolves to their outcomes. Non-urgent ones are batched.
     pub(super) fn propose(
         &self,
         now: Millis,
@@ -87,7 +85,7 @@ impl<E: Environment> SessionProposer<E> {
         let settled = batches.open.first().copied().unwrap_or(seq);
         let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
         let batch = SessionBatch { origin, now, limits: self.limits, operations };
-        // Under the lock: what has the lower number is in the queue first.
+        // Queue under the lock, to preserve sequence order.
         let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
         drop(batches);
         let open = OpenBatch { batches: Arc::clone(&self.batches), seq };
@@ -108,7 +106,7 @@ impl<E: Environment> SessionProposer<E> {
     }
 }
 
-/// What applying entries asks of this node's workers, until the hub takes it.
+/// Buffers the effects of applied entries until the hub passes them to the workers.
 #[derive(Debug, Default)]
 pub struct SessionEvents {
     waiting: Mutex<SessionNews>,
@@ -116,19 +114,19 @@ pub struct SessionEvents {
     pub(super) transit: super::wills::Transit,
 }
 
-/// What the hub tells the workers. Bounded by the sessions whose clients are here, and by the wills of
-/// one entry after another that the hub, on the same thread, takes as soon as it runs.
+/// Updates for the workers. Bounded by the locally connected sessions, and by the wills applied
+/// before the hub next runs on the same thread.
 #[derive(Debug, Default)]
 pub struct SessionNews {
     /// Sessions with something to send, by worker.
     pub ready: BTreeMap<u8, BTreeSet<ClientId>>,
-    /// Messages for those who are not in the state.
+    /// Messages for subscribers outside the replicated state.
     pub live: Vec<LiveMessage>,
     /// To be dropped when a worker has routed these and all earlier messages.
     pub routed: Vec<oneshot::Sender<()>>,
     /// To be dropped when the hub has also forwarded them.
     pub echoes: Vec<oneshot::Sender<()>>,
-    /// Messages that nobody got.
+    /// Dropped messages.
     pub drops: Drops,
     /// A snapshot has replaced the state: every session may have something to send.
     pub is_everything: bool,
@@ -183,19 +181,19 @@ impl SessionEvents {
         self.wake.notify_one();
     }
 
-    /// Waits until there is news. Cancel-safe.
+    /// Waits for updates. Cancel-safe.
     pub async fn wait(&self) {
         self.wake.notified().await;
     }
 
-    /// Takes what there is.
+    /// Takes the pending updates.
     #[must_use]
     pub fn take(&self) -> SessionNews {
         std::mem::take(&mut *lock(&self.waiting))
     }
 }
 
-/// Index of the last applied entry. Who waits for one is woken in the order in which they came.
+/// Index of the last applied entry. Waiters are woken in FIFO order.
 #[derive(Debug, Default)]
 pub(super) struct AppliedIndex {
     log_index: AtomicU64,
@@ -221,7 +219,7 @@ impl AppliedIndex {
     pub(super) async fn until(&self, is_met: impl Fn() -> bool) {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
-            // Registered before the look, so that no wake-up is missed.
+            // Register before checking, so that no wake-up is missed.
             changed.as_mut().enable();
             if is_met() {
                 return;

@@ -1,4 +1,4 @@
-//! Writes the state to disk as a snapshot, beside the entries that go on being applied.
+//! Writes a Raft snapshot to disk while entries continue to be applied.
 
 use std::io;
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use super::type_config::{Snapshot, SnapshotMeta, TypeConfig};
 use crate::environment::{Environment, SnapshotStorage};
 use crate::storage::{Moment, SnapshotContent, into_io, is_full};
 
-/// Wait before another try to write a snapshot where the disk was full.
+/// Retry delay after a snapshot fails on a full disk.
 const FULL_PAUSE: Duration = Duration::from_secs(2);
 
-/// A snapshot being made: the state is taken, encoding and writing are still to come.
+/// A snapshot whose state has been captured, but not yet encoded or written.
 pub(super) struct SnapshotBuilder<E: Environment> {
     pub(super) machine: StateMachine<E>,
     /// The entries that this snapshot will make superfluous.
     pub(super) replaced: Growth,
     pub(super) meta: SnapshotMeta,
-    /// The thread that writes it also drops it: it may be the last holder of much.
+    /// Dropped on the writing thread, because it may hold the last reference to a lot of data.
     pub(super) state: Option<StateSnapshot>,
     pub(super) moment: Moment,
 }
@@ -54,8 +54,8 @@ impl<E: Environment> SnapshotBuilder<E> {
         Ok(snapshot)
     }
 
-    /// Writes the state to a file that is not in the place of the one before yet. While the disk has
-    /// no room, it waits: there is nothing else that the log could be cut by.
+    /// Writes the state to a temporary file. Waits while the disk is full, because only a snapshot
+    /// allows the log to be purged.
     async fn write(&mut self) -> io::Result<SnapshotContent> {
         let mut has_told = false;
         while let Some(state) = self.state.take() {
@@ -72,10 +72,10 @@ impl<E: Environment> SnapshotBuilder<E> {
                 Err(state) => self.state = Some(state),
             }
             if !std::mem::replace(&mut has_told, true) {
-                tracing::warn!("the disk has no room for a snapshot: it has to wait");
+                tracing::warn!("not enough disk space for a snapshot: waiting");
             }
             E::Runtime::sleep(FULL_PAUSE).await;
         }
-        Err(io::Error::other("the snapshot is written already"))
+        Err(io::Error::other("the snapshot is already written"))
     }
 }

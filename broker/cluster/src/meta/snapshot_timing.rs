@@ -1,4 +1,4 @@
-//! When a node makes a snapshot, and cuts its log. openraft would count entries alone.
+//! Decides when to snapshot and purge the Raft log. openraft's own policy counts only entries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,51 +13,49 @@ use super::state_machine::{Growth, StateMachine};
 use super::type_config::Raft;
 use crate::environment::{Environment, GroupLog};
 
-/// Bytes of log entries since the last snapshot that are worth one: they are read again at the next
-/// start.
+/// Log growth that triggers a snapshot. These bytes must be replayed on restart.
 const SNAPSHOT_BYTES: u64 = 64 << 20;
 
-/// Bytes of the log beyond which what the snapshot covers is not kept for followers that lag: they
-/// get the snapshot.
+/// Log size above which snapshotted entries are not kept for lagging followers.
 const KEPT_BYTES_MAX: u64 = 2 * SNAPSHOT_BYTES;
 
-/// The same while the disk is nearly full, and the bytes that are worth a snapshot then.
+/// Replaces both thresholds while the disk is nearly full.
 const SCARCE_BYTES: u64 = 4 << 20;
 
-/// What a session takes of a snapshot beside its messages, about.
+/// Approximate snapshot size of a session, excluding its messages.
 const SESSION_BYTES: u64 = 256;
 
-/// What a queued message takes of a snapshot at most, as a link, and beside its bytes without links.
+/// Maximum snapshot overhead per queued message, when stored by reference and inline.
 const LINK_BYTES: u64 = 16;
 const RECORD_BYTES: u64 = 40;
 
-/// A stream's chunk takes as much of a snapshot as so many queued messages.
+/// The snapshot size of a stream chunk, in message references.
 const LINKS_PER_CHUNK: u64 = 4;
 
-/// What a log entry costs beside its bytes.
+/// Overhead per log entry.
 const ENTRY_BYTES: u64 = 128;
 
 /// A snapshot walks all queued messages, so the log may grow by this for each.
 const LOG_BYTES_PER_MESSAGE: u64 = 48;
 
-/// A follower that misses a cut of the log copies all segments. So the leader lets the log grow to
-/// this fraction of them first.
+/// A follower that falls behind a purge must copy all segments, so the leader first lets the log
+/// grow to this fraction of their size.
 const SEGMENTS_PER_LOG: u64 = 4;
 
-/// How often the log's length is looked at. During a snapshot it is ten times as often.
+/// Interval between log size checks. Ten times shorter during a snapshot.
 const SNAPSHOT_CHECK: Duration = Duration::from_millis(500);
 
-/// What a snapshot's time depends on.
+/// The inputs of snapshot scheduling.
 #[derive(Debug, Clone, Copy, Default)]
 struct Facts {
     growth: Growth,
-    /// Entries that are worth a snapshot of a small state.
+    /// Entry count that triggers a snapshot of a small state.
     snapshot_entries: u64,
     log_bytes: u64,
     segment_bytes: u64,
     queued_messages: u64,
     queued_bytes: u64,
-    /// The most that was queued since the last snapshot.
+    /// Peak queued bytes since the last snapshot.
     queued_bytes_peak: u64,
     is_disk_low: bool,
     is_compacting: bool,
@@ -66,7 +64,7 @@ struct Facts {
 }
 
 impl Facts {
-    /// A snapshot may cost as much again as what it sets free, not many times as much.
+    /// Keeps a snapshot's cost comparable to the space that it frees.
     fn is_snapshot_due(&self) -> bool {
         let Growth { entries, bytes, snapshot_bytes, is_snapshot_being_made, .. } = self.growth;
         let delivered = self.queued_bytes_peak.saturating_sub(self.queued_bytes);
@@ -81,7 +79,7 @@ impl Facts {
             && (is_log_long || are_queues_halved || is_scarce || self.is_compacting)
     }
 
-    /// The entry up to which the log goes. So many entries stay for followers that lag a little.
+    /// The index to purge up to, retaining `kept_entries` for slightly lagging followers.
     fn cut(&self, kept_entries: u64) -> Option<u64> {
         let kept_max = if self.is_disk_low { SCARCE_BYTES } else { KEPT_BYTES_MAX };
         let kept_entries = if self.log_bytes > kept_max { 0 } else { kept_entries };
@@ -92,7 +90,7 @@ impl Facts {
     }
 }
 
-/// Makes snapshots, cuts the log, and removes the segments that nobody needs.
+/// Takes snapshots, purges the log and removes unreferenced segments.
 pub(super) async fn make_snapshots<E: Environment>(
     raft: Raft<E>,
     machine: StateMachine<E>,
@@ -145,9 +143,9 @@ pub(super) async fn make_snapshots<E: Environment>(
         if stats.segments.load(Ordering::Relaxed) > 0
             && let Err(error) = E::blocking(move || segments.sweep()).await
         {
-            tracing::warn!(%error, "a segment is left behind until the next start");
+            tracing::warn!(%error, "cannot remove a segment until the next start");
         }
-        // Where nothing is written, applied or finished, there is nothing to look at.
+        // There is nothing to check until an entry is written or applied, or a snapshot ends.
         if !is_due && !facts.growth.is_snapshot_being_made {
             pause = SNAPSHOT_CHECK;
             tokio::select! {
@@ -160,7 +158,7 @@ pub(super) async fn make_snapshots<E: Environment>(
     }
 }
 
-/// About what the next snapshot takes, at most.
+/// Estimates the maximum disk space needed by the next snapshot.
 fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &Facts) -> u64 {
     let (replicated, growth) = (machine.state(), facts.growth);
     let totals = replicated.totals();
@@ -171,7 +169,7 @@ fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &Facts) -> u64 
     let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;
     let grown = growth.snapshot_bytes + growth.bytes;
     match replicated.has_feature(Feature::Segments) {
-        // Messages may still lie in the last snapshot.
+        // Messages may still be stored in the last snapshot.
         true => {
             let links = facts.queued_messages * LINK_BYTES;
             let state = (rest.min(grown) + links).max(whole.min(growth.snapshot_bytes));

@@ -1,4 +1,4 @@
-//! How a node's part in the meta group begins.
+//! Starts a Raft node.
 
 use std::io;
 use std::sync::Arc;
@@ -35,37 +35,36 @@ use crate::storage::{
 use crate::streams::loader::load_chunks;
 use crate::threads::Clock;
 
-/// Longest silence, in times of the longest election timeout, of a leader that counts as heard.
-/// An election is over by then, so that a change of leader does not show as a loss of it.
+/// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
+/// so that a leader change is not reported as a lost leader.
 const HEARD_ELECTIONS: u32 = 3;
 
-/// What a node's part in the group is made of.
+/// The dependencies of a Raft node.
 pub struct MetaParts<E: Environment> {
-    /// The peers; not started yet, so that no frame is missed.
+    /// The peer links; not started yet, so that no frame is missed.
     pub links: E::Links,
     /// The write-ahead log.
     pub writer: E::Log,
-    /// What it held of the group.
+    /// The group's state recovered from that log.
     pub recovered: RecoveredGroup,
     /// The snapshots.
     pub snapshots: E::Snapshots,
-    /// Where queued messages go that memory has no room for.
+    /// Storage for queued messages that do not fit in memory.
     pub messages: E::Messages,
-    /// Tells when sessions and messages expire.
+    /// The clock for session and message expiry.
     pub clock: E::Clock,
-    /// Number of this process among those that had the disk, above all before it.
+    /// The start counter, higher than that of any earlier process on this disk.
     pub start: u64,
-    /// A number that clients can't foresee.
+    /// A seed that clients cannot predict.
     pub seed: u64,
 }
 
 impl MetaGroup {
-    /// Recovers the node's state and joins in: serves other nodes' consensus on `links`, which
-    /// must not have been started yet. `clock` is the workers'. Runs on the current runtime; reads
-    /// the disk before it returns.
+    /// Recovers the node's state from disk and starts Raft on the current runtime. `links` must not
+    /// have been started yet. `clock` is shared with the workers.
     ///
     /// # Errors
-    /// As [`MetaError`] says. None of them is healed by another try.
+    /// See [`MetaError`]. None is retryable.
     pub async fn start(
         config: MetaConfig,
         links: Links,
@@ -97,7 +96,7 @@ impl MetaGroup {
         self.writer.stats()
     }
 
-    /// Free bytes of the data directory's disk as of the last look; `None`: not known.
+    /// Free disk space at the last check, if known.
     #[must_use]
     pub fn disk_free_bytes(&self) -> Option<u64> {
         self.writer.free_bytes()
@@ -105,7 +104,7 @@ impl MetaGroup {
 }
 
 impl<E: Environment> MetaGroup<E> {
-    /// Joins in with what was recovered from the disk, as [`MetaGroup::start`] does.
+    /// Like [`MetaGroup::start`], with already recovered state.
     ///
     /// # Errors
     /// `State`, `SnapshotMissing`, `Raft`.
@@ -197,7 +196,7 @@ impl<E: Environment> MetaGroup<E> {
         self.links.serve(kinds, Arc::new(service));
     }
 
-    /// The task ends with consensus.
+    /// Spawns a task that stops when Raft does.
     fn spawn_while_running(&self, task: impl Future<Output = ()> + Send + 'static) {
         let meta = self.clone();
         spawn::<E>(async move {
@@ -236,7 +235,7 @@ impl<E: Environment> MetaGroup<E> {
     }
 }
 
-/// A number that clients can't foresee.
+/// Returns a seed that clients cannot predict.
 fn seed() -> io::Result<u64> {
     let mut bytes = [0; 8];
     Process::fill_random(&mut bytes)?;
@@ -261,9 +260,8 @@ async fn start_raft<E: Environment>(
         .map_err(|e| failed(e.to_string()))
 }
 
-/// Which node a data directory's log is of that belongs to a broker on its own: only it has ever
-/// been voted for. `None`: the log is empty, or can't be read. The log is left as it is, but for an
-/// incomplete last batch.
+/// Recovers a stand-alone broker's node ID from the vote in its log; `None` if the log is empty or
+/// unreadable. Modifies the log only by truncating an incomplete last batch.
 #[must_use]
 pub fn node_of_log(directory: &DataDirectory) -> Option<NodeId> {
     let (writer, recovered, _) = LogWriter::open(&directory.log_path()).ok()?;

@@ -1,9 +1,9 @@
-//! openraft's state machine around [`ClusterState`]: in memory, but for what [`MessageStore`] moves
-//! from it, with snapshots on disk.
+//! openraft's state machine around [`ClusterState`]. It is in memory, except for messages that the
+//! [`MessageStore`] spills, and is snapshotted to disk.
 //!
 //! [`MessageStore`]: broker_core::stored::MessageStore
 //!
-//! A restart rebuilds it from the snapshot and the log behind it.
+//! A restart rebuilds it from the snapshot and the subsequent log entries.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -39,23 +39,22 @@ const COPY_BYTES: usize = 1 << 20;
 /// The policy as of an applied log entry.
 #[derive(Debug, Clone, Default)]
 pub struct AppliedPolicy {
-    /// The entry; 0 for the empty policy that all begins with.
+    /// The entry's index; 0 for the initial empty policy.
     pub log_index: u64,
     /// The policy.
     pub policy: Arc<Policy>,
 }
 
-/// What the machine holds.
 struct Inner {
     state: ClusterState,
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// The snapshot on disk and what it covers.
+    /// The snapshot on disk, with its metadata.
     snapshot: Option<Snapshot>,
     growth: Growth,
 }
 
-/// How far the state has moved from the last snapshot.
+/// Log growth since the last snapshot.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Growth {
     /// Entries applied since.
@@ -66,36 +65,36 @@ pub(super) struct Growth {
     pub(super) snapshot_bytes: u64,
     /// The last entry that it covers.
     pub(super) snapshot_index: Option<u64>,
-    /// Whether the next one is under way.
+    /// Whether a snapshot is in progress.
     pub(super) is_snapshot_being_made: bool,
 }
 
-/// The state machine; a clone is the same one.
+/// The Raft state machine. Clones share state.
 #[derive(Clone)]
 pub(super) struct StateMachine<E: Environment = Process> {
     pub(super) group: GroupId,
     pub(super) store: E::Snapshots,
     pub(super) segments: Arc<Segments>,
-    /// The watches below are written under this lock, so nobody may take it while borrowing one.
+    /// The watches below are written under this lock, so never take it while borrowing one.
     inner: Arc<Mutex<Inner>>,
     /// The state's stores, which other threads reach without that lock.
     retained: Arc<RetainedStore>,
     replicated: Arc<ReplicatedState>,
-    /// Held while the snapshot file is replaced: one that is being made must not overwrite a
-    /// newer one that the leader sent meanwhile, as the log before that one is gone.
+    /// Held while replacing the snapshot file. A local snapshot must not overwrite a newer one from
+    /// the leader, because the log before that one is purged.
     pub(super) file: Arc<tokio::sync::Mutex<()>>,
     policy: watch::Sender<AppliedPolicy>,
     pub(super) trail: watch::Sender<Trail>,
     pub(super) turns: Arc<Turns>,
     feature_level: watch::Sender<u16>,
     applied: Arc<AppliedIndex>,
-    /// This node and its process.
+    /// This node's ID and start counter.
     this: (NodeId, u64),
     events: Arc<SessionEvents>,
 }
 
 impl<E: Environment> StateMachine<E> {
-    /// The state as of the snapshot on disk; `state` is what all begins with. Blocks.
+    /// Loads the snapshot on disk into the initial `state`. Blocks.
     pub(super) fn open(
         store: E::Snapshots,
         segments: Arc<Segments>,
@@ -136,12 +135,12 @@ impl<E: Environment> StateMachine<E> {
         Ok(machine)
     }
 
-    /// The policy as of the last applied entry, and its changes from now on.
+    /// Watches the applied policy.
     pub(super) fn watch_policy(&self) -> watch::Receiver<AppliedPolicy> {
         self.policy.subscribe()
     }
 
-    /// What may be written, and its changes from now on.
+    /// Watches the cluster's feature level.
     pub(super) fn watch_feature_level(&self) -> watch::Receiver<u16> {
         self.feature_level.subscribe()
     }
@@ -156,17 +155,17 @@ impl<E: Environment> StateMachine<E> {
         Arc::clone(&self.replicated)
     }
 
-    /// The cluster's secret, once it has one; the place stays the same over restores.
+    /// The cluster secret, once set; the handle stays the same over restores.
     pub(super) fn secret(&self) -> SharedSecret {
         Arc::clone(lock(&self.inner).state.secret())
     }
 
-    /// What applied entries ask of this node's workers.
+    /// The effects of applied entries on local workers.
     pub(super) fn session_events(&self) -> Arc<SessionEvents> {
         Arc::clone(&self.events)
     }
 
-    /// Index of the last applied entry, and its changes.
+    /// Watches the index of the last applied entry.
     pub(super) fn applied(&self) -> Arc<AppliedIndex> {
         Arc::clone(&self.applied)
     }
@@ -176,7 +175,7 @@ impl<E: Environment> StateMachine<E> {
         lock(&self.inner).applied.map(|applied| applied.index)
     }
 
-    /// The whole state, and the last entry that it holds the effect of.
+    /// Copies the state, with the ID of the last applied entry.
     pub(super) fn copy(&self) -> Option<(LogId, StateSnapshot)> {
         let inner = lock(&self.inner);
         Some((inner.applied?, inner.state.snapshot()))
@@ -187,7 +186,7 @@ impl<E: Environment> StateMachine<E> {
         lock(&self.inner).membership.membership().clone()
     }
 
-    /// Writes a snapshot that came from elsewhere; it is yet to be installed.
+    /// Writes an externally supplied snapshot without installing it.
     pub(super) async fn write_snapshot(
         &self,
         meta: SnapshotMeta,
@@ -205,7 +204,7 @@ impl<E: Environment> StateMachine<E> {
         .await
     }
 
-    /// How far the state has moved from the last snapshot.
+    /// Log growth since the last snapshot.
     pub(super) fn growth(&self) -> Growth {
         lock(&self.inner).growth
     }
@@ -215,7 +214,7 @@ impl<E: Environment> StateMachine<E> {
         lock(&self.inner).snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id)
     }
 
-    /// A snapshot is on disk in the place of the one before: the entries in `replaced` are in it.
+    /// Records that a new snapshot on disk covers the entries in `replaced`.
     pub(super) fn replace_snapshot(&self, snapshot: Snapshot, replaced: Growth) {
         let mut inner = lock(&self.inner);
         let growth = &mut inner.growth;
@@ -226,7 +225,7 @@ impl<E: Environment> StateMachine<E> {
         inner.snapshot = Some(snapshot);
     }
 
-    /// No snapshot is being made any more.
+    /// Records that no snapshot is in progress.
     pub(super) fn snapshot_ended(&self) {
         lock(&self.inner).growth.is_snapshot_being_made = false;
     }
@@ -259,7 +258,7 @@ impl<E: Environment> StateMachine<E> {
         self.policy.send_replace(AppliedPolicy { log_index, policy });
     }
 
-    /// Applies one entry; what it answers goes to whoever proposed it.
+    /// Applies one entry and returns the outcome for its proposer.
     fn apply_entry(&self, entry: super::type_config::Entry) -> io::Result<BatchOutcome> {
         let mut inner = lock(&self.inner);
         let log_index = entry.log_id.index;
@@ -275,7 +274,7 @@ impl<E: Environment> StateMachine<E> {
                 let applied = inner.state.apply(log_index, &batch).map_err(|error| {
                     io::Error::new(
                         io::ErrorKind::InvalidData,
-                        format!("apply log entry {log_index}: {error}"),
+                        format!("cannot apply log entry {log_index}: {error}"),
                     )
                 })?;
                 inner.growth.bytes += batch.as_bytes().len() as u64;
@@ -321,8 +320,8 @@ impl<E: Environment> StateMachine<E> {
     }
 }
 
-/// One line for each change of who votes and who follows: what a membership has become, and in which
-/// steps, is read from any broker's log.
+/// Logs each change of voters and learners, so that any broker's log output shows the membership
+/// history.
 fn tell(log_index: u64, membership: &Membership<u64, MemberNode>) {
     let name =
         |id: u64| membership.get_node(&id).map_or_else(|| id.to_string(), |n| n.name.clone());
@@ -356,7 +355,7 @@ impl<E: Environment> RaftStateMachine<TypeConfig<E>> for StateMachine<E> {
             if !garbage.is_empty() {
                 drop_elsewhere::<E>(garbage);
             }
-            // A follower that lags gets many slices at once.
+            // A lagging follower receives many batches at once.
             if needs_pause {
                 tokio::task::yield_now().await;
             }

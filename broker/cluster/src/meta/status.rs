@@ -1,4 +1,4 @@
-//! The meta group as one node sees it. Pure reading of openraft's metrics.
+//! One node's view of the Raft group. Pure: derived from openraft's metrics.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::environment::Environment;
 
 type RaftMetrics<E> = openraft::RaftMetrics<TypeConfig<E>>;
 
-/// This node's part.
+/// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetaRole {
-    /// Elected.
+    /// The elected leader.
     Leader,
-    /// A voter that follows or stands for election.
+    /// A follower or candidate.
     Follower,
     /// A member without a vote.
     Learner,
@@ -23,12 +23,12 @@ pub enum MetaRole {
     None,
 }
 
-/// How far this node is in becoming of use.
+/// A node's progress towards serving clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetaPhase {
     /// Empty disk: waits to be bootstrapped or added.
     Uninitialised,
-    /// Has state, but is no member, or has not heard and applied all yet: serves no clients.
+    /// Has state, but is not a member or has not caught up. Serves no clients.
     Joining,
     /// A member that has caught up with a leader.
     Serving,
@@ -50,17 +50,17 @@ pub struct MetaMember {
 /// The group as this node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetaStatus {
-    /// This node's part.
+    /// This node's role.
     pub role: MetaRole,
-    /// How far this node is.
+    /// This node's phase.
     pub phase: MetaPhase,
     /// Current term; 0 before the first.
     pub term: u64,
-    /// Who leads, as far as this node knows.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// On the leader: since a quorum last acknowledged it.
+    /// On the leader: time since the last quorum acknowledgement.
     pub quorum_acknowledged: Option<Duration>,
-    /// The membership in force here, sorted by node id.
+    /// The effective membership, sorted by node ID.
     pub members: Vec<MetaMember>,
     /// Log index of that membership.
     pub membership_log_index: Option<u64>,
@@ -70,19 +70,19 @@ pub struct MetaStatus {
     pub last_log_index: Option<u64>,
     /// Index of the last applied entry.
     pub last_applied_index: Option<u64>,
-    /// Index of the last entry that is in the snapshot alone.
+    /// Index of the last purged entry.
     pub purged_index: Option<u64>,
-    /// Whether a leader is heard, or this node leads and a quorum follows it.
+    /// Whether this node is in contact with a leader, or is leader with a quorum.
     pub hears_leader: bool,
-    /// Whether all that is known to be committed is applied, and a leader is heard.
+    /// Whether this node has leader contact and has applied all known commits.
     pub is_caught_up: bool,
-    /// Why consensus has stopped for good, when it has: this broker must be restarted.
+    /// The fatal Raft error, if any. The broker must then be restarted.
     pub failure: Option<String>,
 }
 
 impl MetaStatus {
-    /// Reads the metrics. `is_heard` says whether another node has sent heartbeats within
-    /// `silence_max` and leads for sure; this one must have been acknowledged by a quorum within it to lead.
+    /// Derives the status from the metrics. `is_heard` tests whether another node is a confirmed
+    /// leader with heartbeats within `silence_max`. A local leader needs a quorum within that time.
     pub(super) fn read<E: Environment>(
         metrics: &RaftMetrics<E>,
         silence_max: Duration,

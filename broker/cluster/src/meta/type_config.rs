@@ -1,4 +1,4 @@
-//! openraft's types as the meta group uses them. Layer: consensus; knows no MQTT.
+//! The openraft type configuration. Independent of MQTT.
 
 use std::marker::PhantomData;
 
@@ -11,21 +11,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::{Environment, Process};
 
-/// What the membership says of a node besides its id.
+/// A member's metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MemberNode {
-    /// The broker's name when it was added; for people and for logs.
+    /// The broker's name when it was added, for display.
     pub(super) name: String,
 }
 
-/// What became of a log entry's commands, in their order; empty for other entries.
+/// The outcomes of a log entry's commands, in order; empty for other entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BatchOutcome {
     /// One for each command.
     pub(super) outcomes: Vec<Outcome>,
 }
 
-/// The meta group's types. One leader a term (`leader_id_std`): the term alone names the
+/// The Raft group's types. With one leader per term (`leader_id_std`), the term identifies the
 /// arbiter that granted a claim.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TypeConfig<E: Environment = Process>(PhantomData<E>);
@@ -54,7 +54,7 @@ impl<E: Environment> RaftTypeConfig for TypeConfig<E> {
 
 pub(super) type Raft<E> = openraft::Raft<TypeConfig<E>, super::state_machine::StateMachine<E>>;
 
-// The same whatever the environment.
+// These types do not depend on the environment.
 pub(super) type Entry = openraft::alias::EntryOf<TypeConfig>;
 pub(super) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(super) type Vote = openraft::alias::VoteOf<TypeConfig>;

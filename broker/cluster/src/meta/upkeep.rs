@@ -1,4 +1,4 @@
-//! What a node does for the meta group from time to time. Layer: beside the group's handle.
+//! Background Raft tasks: leadership tracking, expiry, and creating the cluster secret.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -21,15 +21,14 @@ use super::state_machine::StateMachine;
 use super::type_config::Raft;
 use crate::environment::{Environment, PeerLinks, WallClock};
 
-/// Retained messages dropped by one command, which holds up readers for as long.
+/// Maximum retained messages expired per command, which blocks readers while it runs.
 const EXPIRED_AT_ONCE_MAX: u32 = 10_000;
 
-/// Longest time without a look at what is due by the clock, which may be set.
+/// Maximum sleep between deadline checks, because the clock may be adjusted.
 const REST_MAX: Duration = Duration::from_secs(10);
 
-/// Tells who leads, as openraft sees it, and the links who the members are. Stops the clock of
-/// consensus while this node has nobody to lead: it has no heartbeat to send and no leader to miss,
-/// and the clock would wake the thread forty times a second.
+/// Publishes the leader, and passes the members to the links. Disables Raft ticks in a single-node
+/// cluster, where they would needlessly wake the thread forty times per second.
 pub(super) async fn follow_leadership<E: Environment>(
     raft: Raft<E>,
     links: E::Links,
@@ -64,8 +63,7 @@ pub(super) async fn follow_leadership<E: Environment>(
     }
 }
 
-/// Expired messages are invisible at once; this gives their room back. The leader does it for
-/// all, with its own clock.
+/// Frees expired retained messages, which are already invisible. Runs on the leader's clock.
 pub(super) async fn expire_retained<E: Environment>(
     raft: Raft<E>,
     clock: E::Clock,
@@ -86,17 +84,17 @@ pub(super) async fn expire_retained<E: Environment>(
             }
             let command = Command::ExpireRetained { now, messages_max: EXPIRED_AT_ONCE_MAX };
             if let Err(error) = proposals.propose(&command).await {
-                tracing::debug!(%error, "expired messages were not dropped");
+                tracing::debug!(%error, "cannot remove expired messages");
                 break;
             }
         }
     }
 }
 
-/// Wait before the leader proposes a secret again.
+/// Retry delay for proposing the secret.
 const SECRET_PAUSE: Duration = Duration::from_millis(100);
 
-/// Has the cluster agree on a secret, once: the leader draws it.
+/// Generates the cluster secret once, on the leader, and replicates it.
 pub(super) async fn give_secret<E: Environment>(
     raft: Raft<E>,
     secret: SharedSecret,
@@ -115,7 +113,7 @@ pub(super) async fn give_secret<E: Environment>(
         }
         let mut bytes = [0; CLUSTER_SECRET_BYTES];
         if let Err(error) = E::fill_random(&mut bytes) {
-            return tracing::error!(%error, "the cluster has no secret: nobody comes in by SCRAM");
+            return tracing::error!(%error, "the cluster has no secret: SCRAM is unavailable");
         }
         if let Err(error) = proposals.propose(&Command::SetSecret(ClusterSecret(bytes))).await {
             tracing::debug!(%error, "the cluster has no secret yet");
@@ -124,17 +122,17 @@ pub(super) async fn give_secret<E: Environment>(
     }
 }
 
-/// Sessions looked at by one command, which holds up readers for as long.
+/// Maximum sessions processed per command, which blocks readers while it runs.
 const SESSIONS_AT_ONCE_MAX: u32 = 1_000;
 
-/// Looks at which a node has no link, after which its clients' sessions count as left.
+/// Checks without a link after which a node's sessions are detached.
 const LOOKS_GONE: u32 = 10;
 
-/// Longest wait for a worker to route the wills of a slice.
+/// Maximum wait for a worker to route a batch of wills.
 const ROUTING_MAX: Duration = Duration::from_secs(1);
 
-/// Wills whose delay is over, sessions that have expired, sessions whose broker has gone without a
-/// word: the leader sees to them for all, with its own clock.
+/// Processes due wills, expired sessions and the sessions of failed brokers. Runs on the leader's
+/// clock.
 pub(super) async fn keep_sessions<E: Environment>(
     raft: Raft<E>,
     links: E::Links,
@@ -169,16 +167,16 @@ pub(super) async fn keep_sessions<E: Environment>(
             let expire = Operation::Expire { sessions_max: SESSIONS_AT_ONCE_MAX };
             let _ = expire.encode(&mut operations);
         }
-        // Slices follow each other within milliseconds, which must not count as looks.
+        // Batches are only milliseconds apart, and must not count as liveness checks.
         if looked_at.elapsed() >= every {
             looked_at = InstantOf::<E>::now();
             for (node, start) in gone::<E>(&state, &links, &mut silent) {
-                tracing::info!(node_id = %node, "a broker has gone: its clients' sessions are left");
+                tracing::info!(node_id = %node, "a broker is down: detaching its clients' sessions");
                 let _ = Operation::NodeGone { node, start }.encode(&mut operations);
             }
         }
         if operations.is_empty() {
-            // What is due next follows from the log, unless another broker may be gone.
+            // The log determines the next deadline, unless another broker may have failed.
             if state.processes().iter().all(|(node, _)| *node == links.node_id()) {
                 let due = state.next_due().map(|at| Duration::from_millis(at.since(now)));
                 let rest = E::Runtime::sleep(due.unwrap_or(REST_MAX).min(REST_MAX));
@@ -190,14 +188,15 @@ pub(super) async fn keep_sessions<E: Environment>(
             continue;
         }
         match proposer.propose(now, operations.into(), false).await {
-            // More than one command looks at: delayed messages are not to wait for the next turn.
+            // More is due than one command handles. Continue, so that delayed messages are not
+            // late.
             Ok(_) if state.next_due().is_some_and(|at| at <= now) => {
                 let _ = E::Runtime::timeout(ROUTING_MAX, events.routed()).await;
                 pause = Duration::ZERO;
             }
             Ok(_) => {}
             Err(error) => {
-                tracing::debug!(%error, "due sessions were not looked at");
+                tracing::debug!(%error, "cannot process session timers");
                 E::Runtime::sleep(every).await;
                 pause = Duration::ZERO;
             }

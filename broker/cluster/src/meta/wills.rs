@@ -1,7 +1,7 @@
-//! Wills on their way from the log to subscribers that are not in the state (ADR 21).
+//! Delivers wills from the Raft log to subscribers outside the replicated state (ADR 21).
 //!
-//! The node that proposed a will's publication routes it. The client's next message may come from another
-//! node, so its CONNACK waits until the will has reached every broker.
+//! The node that proposed a will's publication routes it. The client may reconnect to another node,
+//! so its CONNACK waits until the will has reached every broker.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -23,30 +23,30 @@ use crate::environment::{Environment, PeerLinks, spawn};
 use crate::replier::Replier;
 use broker_process::sync::lock;
 
-/// Longest wait for wills to reach all brokers. A silent link ends earlier, with what is on it.
+/// Timeout for wills to reach all brokers. A dead link closes sooner, dropping its frames.
 const ROUTED_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Longest wait of a take-over for the old connection's will. The other node waits for three seconds.
+/// Maximum wait for the old connection's will in a takeover. The other node waits three seconds.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Between two looks for wills whose broker has gone.
+/// Interval between checks for the wills of failed brokers.
 const ORPHANS_PAUSE: Duration = Duration::from_millis(250);
 
-/// Between two looks of a broker that stops.
+/// Polling interval during shutdown.
 const STOP_PAUSE: Duration = Duration::from_millis(10);
 
-/// The wills that may be on their way.
+/// The wills that may be in transit.
 #[derive(Debug, Default)]
 pub(super) struct Transit {
-    /// For each node that may still route one, the last entry that gave it one.
+    /// For each node that may still be routing a will, the last entry that assigned it one.
     routers: Mutex<BTreeMap<NodeId, u64>>,
     /// Has a receiver while late wills wait here.
     late: watch::Sender<()>,
 }
 
 impl Transit {
-    /// Notes a message of an applied entry, unless it is a rule's or a bridge's. A will that has waited
-    /// for a verdict can't be told from a delayed message.
+    /// Tracks an applied message, unless it is from a rule or bridge. After validation, a will is
+    /// indistinguishable from a delayed message.
     pub(super) fn note(&self, log_index: u64, live: &LiveMessage) {
         if client_of(live).is_some_and(|client_id| !client_id.starts_with('\0')) {
             lock(&self.routers).insert(live.node, log_index);
@@ -62,8 +62,8 @@ fn client_of(live: &LiveMessage) -> Option<&str> {
 }
 
 impl<E: Environment> MetaGroup<E> {
-    /// Waits until the wills of all entries that are applied here have their verdicts and have reached
-    /// every broker. Without such wills it doesn't wait.
+    /// Waits until all locally applied wills are validated and have reached every broker. Returns
+    /// immediately if there are none.
     pub async fn wills_passed(&self) {
         self.verdicts_applied().await;
         let events = self.session_events();
@@ -83,7 +83,7 @@ impl<E: Environment> MetaGroup<E> {
         let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
         let asked = self.links.request(node, kind::ROUTED, &log_index.to_le_bytes());
         if let Ok(Err(_)) = E::Runtime::timeout(ROUTED_TIMEOUT, asked).await {
-            // After this, whatever the node still routes counts as late there.
+            // After this, the node treats any will that it still routes as late.
             self.views.applied_by(node, log_index, until).await;
         }
     }
@@ -93,20 +93,20 @@ impl<E: Environment> MetaGroup<E> {
         let events = self.session_events();
         let routed = async {
             self.applied_here(log_index).await;
-            // The hub sets late wills aside before it passes the echo on.
+            // The hub defers late wills before forwarding the echo.
             events.echo().await;
             events.transit.late.closed().await;
-            // A link keeps its order, so any answer says that the earlier frames have arrived.
+            // Links are ordered, so any response confirms that the earlier frames arrived.
             let ask = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
             join_all(self.links.live().into_iter().map(ask)).await;
         };
         let _ = E::Runtime::timeout(ROUTED_TIMEOUT, routed).await;
     }
 
-    /// Answers [`kind::ROUTED`]: the index, in eight bytes.
+    /// Handles [`kind::ROUTED`]. The body is an eight-byte index.
     pub(super) fn answer_routed(&self, body: &[u8], replier: Replier) {
         let Some([log_index]) = numbers(body) else {
-            return replier.fail("an index has eight bytes: run the same version");
+            return replier.fail("an index must be eight bytes: run the same version");
         };
         let meta = self.clone();
         spawn::<E>(async move {
@@ -115,8 +115,8 @@ impl<E: Environment> MetaGroup<E> {
         });
     }
 
-    /// Takes out the wills that come so late that nobody may have waited for them: this node was cut off,
-    /// or frozen. They are routed when it has caught up, unless their clients are back.
+    /// Defers wills that a partition or freeze made so late that other nodes may have stopped
+    /// waiting. They are routed after catching up, unless their clients have reconnected.
     pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
         let is_late = |live: &mut LiveMessage| {
             live.will_at.is_some_and(|at| self.now().since(at) >= VIEW_MILLIS_MAX)
@@ -138,15 +138,15 @@ impl<E: Environment> MetaGroup<E> {
         });
     }
 
-    /// Where the client of a will is connected, as far as the state knows.
+    /// The node that a will's client is connected to, according to the replicated state.
     fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
         let (client_id, store) = (client_of(will)?, self.state());
         let kept = store.wills().holding(client_id).map(|(holder, _)| holder.node);
         kept.or_else(|| store.sessions().holding(client_id).map(|(holder, _)| holder.node))
     }
 
-    /// If the state keeps a will of this node's for a client that is taken over under `claim`: a future
-    /// that waits for its end. The new connection would otherwise call it off. [MQTT-3.1.2-8]
+    /// If the client taken over under `claim` has a replicated will on this node, returns a future
+    /// that waits until it is settled. Otherwise the new connection would cancel it. [MQTT-3.1.2-8]
     pub(crate) fn will_taken_over(
         &self,
         client_id: &ClientId,
@@ -166,8 +166,7 @@ impl<E: Environment> MetaGroup<E> {
         }))
     }
 
-    /// For a broker that sends its clients away: waits until their wills have reached the others, or no
-    /// leader is heard.
+    /// After disconnecting clients, waits until their wills reach the peers or the leader is lost.
     pub async fn own_wills_ended(&self) {
         while self.state().wills().has_any_of(self.node_id()) && self.status().hears_leader {
             E::Runtime::sleep(STOP_PAUSE).await;
@@ -177,8 +176,8 @@ impl<E: Environment> MetaGroup<E> {
         }
     }
 
-    /// Publishes the wills whose brokers have gone, whenever this node leads. A slice is committed while the
-    /// one before it is routed. No more are under way, so that no queue overflows.
+    /// On the leader, publishes the wills of failed brokers. One batch is committed while the
+    /// previous one is routed; more could overflow a queue.
     pub(crate) async fn publish_orphans(self) {
         let mut operation = Vec::new();
         let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);

@@ -1,4 +1,4 @@
-//! Changes of the share that mirrors the operator's objects or a broker's files.
+//! Synchronises the records owned by the operator or by a broker's policy files.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,17 @@ use super::notes::Author;
 use super::{Edited, Records, RecordsError};
 use crate::Environment;
 
-/// The reason why a change of the operator's is refused.
+/// Why a change from the operator is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SyncError {
-    /// The operator's share is not as the change expects.
-    #[error("the change leads from revision {from}, the policy is at {current}: compare again")]
+    /// The operator's records are not at the change's base revision.
+    #[error(
+        "the change is based on revision {from}, but the policy is at {current}: compare again"
+    )]
     Moved {
         /// The expected revision.
         from: Revision,
-        /// The revision in force.
+        /// The current revision.
         current: Revision,
     },
     /// Any other reason.
@@ -27,7 +29,8 @@ pub enum SyncError {
 }
 
 impl<E: Environment> Records<E> {
-    /// Makes the files' share equal to `wanted`. The actor's name is the origin of changed records.
+    /// Replaces the file-owned records with `wanted`. The actor's name becomes their origin if
+    /// changed.
     ///
     /// # Errors
     /// As [`Self::edit`].
@@ -53,15 +56,15 @@ impl<E: Environment> Records<E> {
         self.edit_as(author, CHANGE_BYTES_MAX, plan).await
     }
 
-    /// Commits a change of the operator's share, whole and at any feature level. Gives a log index that
-    /// includes it. The audit believes the change's provenance.
+    /// Commits a change to the operator's records atomically, at any feature level. Returns a log
+    /// index that includes it. The audit trail trusts the change's provenance.
     ///
     /// # Errors
     /// See [`SyncError`].
     pub async fn sync(&self, sender: &Actor, change: &PolicyChange) -> Result<u64, SyncError> {
         let author = Author::Objects(sender, &change.provenance);
         if self.current().declared().is_empty() {
-            // A new cluster gets its first records at once, and they belong in the trail.
+            // A new cluster receives its first records immediately, and they must be audited.
             self.meta.raise_level_if_due().await;
         }
         if !self.is_writable() {
@@ -75,7 +78,7 @@ impl<E: Environment> Records<E> {
         value.map(|()| serial)
     }
 
-    /// Writes the command that brokers below feature level 4 read. They have no trail.
+    /// Writes the legacy command for feature levels below 4, which have no audit trail.
     async fn sync_without_owners(
         &self,
         author: Author<'_>,

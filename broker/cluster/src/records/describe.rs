@@ -1,6 +1,6 @@
-//! Words the difference between two versions of a record. Pure.
+//! Describes the difference between two versions of a record, for the audit trail. Pure.
 //!
-//! Only listed fields are shown, so a new secret field or kind can't reach the audit by accident.
+//! Only listed fields are shown, so a new secret field or kind cannot leak by accident.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -12,10 +12,10 @@ use broker_records::{Actor, CONTENT_KIND, Kind as _};
 use broker_revocation::{Shard, SpentToken};
 use serde_json::{Map, Value};
 
-/// Bytes of differences in one entry. Further ones are counted.
+/// Maximum diff size per entry. Further differences are only counted.
 const DETAIL_BYTES: usize = 2_000;
 
-/// The fields that are shown of kinds outside the policy. Their other fields are only named.
+/// Fields whose values are shown for non-policy kinds. Other fields are only named.
 const OPEN_FIELDS: [&str; 3] = ["role", "expiresAt", "expires_at"];
 
 /// The note for a change of one record; `None` if nothing changes.
@@ -26,8 +26,8 @@ pub(crate) fn note_of(
     new: Option<&Record>,
 ) -> Option<Note> {
     let key = new.or(old).filter(|_| old != new)?.key();
-    // One only counts the commands. A fleet's tokens would push all else out of the trail.
-    // The entry of an extension names its module, which may have 32 pieces.
+    // Not audited: the command counter; spent tokens, which would flood the trail; and the up to 32
+    // pieces of a module, which the extension's own entry identifies.
     if [broker_control::State::KIND, SpentToken::KIND, CONTENT_KIND].contains(&key.kind_name()) {
         return None;
     }
@@ -55,7 +55,7 @@ pub(crate) fn note_of(
     Some(note.bounded())
 }
 
-/// The content of a record without secrets, one fact each.
+/// Lists a record's non-secret properties.
 pub fn facts_of(record: &Record) -> Vec<String> {
     match record {
         Record::Client(client) => client_facts(client),
@@ -95,7 +95,7 @@ fn schema_facts(fields: &Map<String, Value>) -> Vec<String> {
     topics.chain(versions).chain(words).collect()
 }
 
-/// The module and what it may do. A setting may be a secret, so none is shown.
+/// Lists the module and its permissions. Settings may be secret, so they are omitted.
 fn extension_facts(fields: &Map<String, Value>) -> Vec<String> {
     let [spec, module] = ["spec", "module"].map(|name| fields.get(name).unwrap_or(&Value::Null));
     let each = |label: &str, value: &Value| -> Vec<String> {
@@ -234,7 +234,7 @@ fn only_in(these: &[String], others: &[String], sign: char) -> Vec<String> {
     these.iter().filter(|fact| !others.contains(fact)).map(|fact| format!("{sign}{fact}")).collect()
 }
 
-/// A long difference hides no short one behind it.
+/// Joins the differences, without letting a long one crowd out later short ones.
 fn joined(mut differences: Vec<String>) -> String {
     let (count, mut room) = (differences.len(), DETAIL_BYTES);
     differences.retain(|one| room.checked_sub(one.len() + 2).map(|left| room = left).is_some());

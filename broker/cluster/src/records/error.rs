@@ -1,4 +1,4 @@
-//! The reasons why records are not read or changed.
+//! Errors from reading or editing records.
 
 use broker_core::cluster_state::{Feature, Outcome};
 use broker_policy::EditError;
@@ -9,7 +9,7 @@ use crate::meta::ProposeError;
 /// A failed read or edit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordsError {
-    /// Some member may not know the command.
+    /// A member may not support the command.
     #[error(
         "this needs feature level {needed}, and the cluster is at {level}: finish the upgrade of all \
          brokers, and remove cluster.feature_level_max if it is set"
@@ -17,7 +17,7 @@ pub enum RecordsError {
     FeatureLevel {
         /// The cluster's level.
         level: u16,
-        /// The level from which all members know it.
+        /// The required level.
         needed: u16,
     },
     /// A record has another owner.
@@ -29,7 +29,7 @@ pub enum RecordsError {
         /// A sentence that says what to change.
         reason: String,
     },
-    /// Other changes came first at every attempt.
+    /// Every attempt conflicted with another change.
     #[error("other writers keep changing the records; try again")]
     Contended,
     /// The cluster didn't commit or confirm in time.

@@ -1,4 +1,4 @@
-//! An entry as the admin API and the log show it.
+//! Formats audit entries for the admin API and the log output.
 
 use broker_admin_api::AuditLine;
 use broker_records::Via;
@@ -6,7 +6,7 @@ use broker_records::audit::AuditEntry;
 
 use broker_process::telemetry::{self, AUDIT_TARGET};
 
-/// The entry in the admin API.
+/// Converts an entry to its admin API form.
 pub fn line_of(entry: &AuditEntry) -> AuditLine {
     let note = entry.note.clone();
     let via = match note.actor.via {
@@ -33,9 +33,9 @@ pub fn line_of(entry: &AuditEntry) -> AuditLine {
     }
 }
 
-/// Logs an entry. The number 0 stands for an entry that is not in the trail.
+/// Logs an entry. Number 0 marks an entry that is not in the audit trail.
 pub fn log(entry: &AuditEntry) {
-    // A restart applies the Raft log again. That must not bring erased names back.
+    // A restart replays the Raft log, which must not log erased names again.
     if telemetry::is_before_start(entry.time_millis) {
         return;
     }

@@ -1,7 +1,7 @@
 //! Reads and edits the replicated records, from any thread.
 //!
-//! Layer: above the meta group, below `$CONTROL`, the admin API and the policy files. Every change
-//! passes here, so none escapes the audit.
+//! Layer: above the Raft group, below `$CONTROL`, the admin API and the policy files. Every change
+//! goes through this module, so all are audited.
 
 mod declared;
 mod describe;
@@ -27,10 +27,10 @@ use crate::meta::{MetaGroup, PROPOSE_TIMEOUT, ProposeError, Proposed};
 use crate::{Environment, Process};
 use notes::Author;
 
-/// How often an edit is planned before it is given up.
+/// Maximum attempts per edit.
 const ATTEMPTS_MAX: usize = 32;
 
-/// The handle. Cheap to clone.
+/// A handle to the replicated records. Cheap to clone.
 #[derive(Clone)]
 pub struct Records<E: Environment = Process> {
     meta: MetaGroup<E>,
@@ -75,13 +75,13 @@ impl<E: Environment> Records<E> {
         Feature::OwnedRecords.is_in(self.level())
     }
 
-    /// The audit trail, and its changes.
+    /// Watches the audit trail.
     #[must_use]
     pub fn trail(&self) -> watch::Receiver<Trail> {
         self.meta.trail()
     }
 
-    /// Changes the audit trail alone, and waits until this broker has applied that.
+    /// Changes only the audit trail, and waits until the change is applied locally.
     ///
     /// # Errors
     /// The feature level is too low, or there is no quorum.
@@ -89,11 +89,11 @@ impl<E: Environment> Records<E> {
         self.commit(Self::new_id()?, None, change).await.map(drop)
     }
 
-    /// Commits the edit that `plan` makes of a fresh policy, with its audit notes. `plan` runs again if
-    /// another change comes first. An edit that changes nothing commits nothing.
+    /// Runs `plan` on the latest policy and commits its edit with audit notes. `plan` runs again
+    /// after a conflict. An empty edit commits nothing.
     ///
-    /// An edit of more than [`CHANGE_BYTES_MAX`] takes several steps. `plan` may then see the first
-    /// ones, and they stay after an error.
+    /// An edit larger than [`CHANGE_BYTES_MAX`] takes several commits. `plan` may then see the
+    /// earlier ones, which are not rolled back on error.
     ///
     /// # Errors
     /// See [`RecordsError`].
@@ -105,11 +105,11 @@ impl<E: Environment> Records<E> {
         self.edit_as(Author::Actor(actor), CHANGE_BYTES_MAX, plan).await
     }
 
-    /// Waits until all workers of all members enforce the policy of this serial, or a later one.
+    /// Waits until all workers of all members enforce policy `serial` or a later one.
     ///
-    /// Gives the names of the members that didn't confirm it in the time that a cut-off broker takes to
-    /// fence itself. One of them still serves by older rights only if its `partition_policy` says so,
-    /// or if it hears the leader but lags.
+    /// Returns the members that did not confirm within the fencing timeout. Such a member keeps
+    /// serving an older policy only if its `partition_policy` allows it, or if it is in contact
+    /// with the leader but lagging.
     pub async fn enforced(&self, serial: u64) -> Vec<String> {
         // Below that level brokers don't agree on serials, and no edit exists to wait for.
         if self.is_writable() { self.meta.enforced_everywhere(serial).await } else { Vec::new() }
@@ -121,7 +121,7 @@ impl<E: Environment> Records<E> {
         step_bytes_max: usize,
         mut plan: impl FnMut(&Policy) -> (Edit, T),
     ) -> Result<Edited<T>, RecordsError> {
-        // Before the queue: without a leader, all callers fail at the same time.
+        // Catch up before queueing, so that without a leader all callers fail together.
         self.meta.catch_up().await?;
         let _turn = self.meta.turn_to_edit().await;
         let mut id = Self::new_id()?;
@@ -145,7 +145,7 @@ impl<E: Environment> Records<E> {
         Err(RecordsError::Contended)
     }
 
-    /// A member that can't read a rule about replay would have to stop at its entry.
+    /// A member that cannot decode a replay rule would have to stop at that log entry.
     fn check_replay(&self, upserts: &[Record]) -> Result<(), RecordsError> {
         match upserts.iter().any(|it| matches!(it, Record::Role(role) if role.names_replay())) {
             true => RecordsError::unless_known(Feature::ReplayRights, self.level()),
@@ -153,7 +153,7 @@ impl<E: Environment> Records<E> {
         }
     }
 
-    /// Gives the new serial; `None` if another change came first.
+    /// Returns the new serial; `None` on a conflict.
     async fn commit(
         &self,
         id: EditId,
@@ -173,7 +173,7 @@ impl<E: Environment> Records<E> {
         }
     }
 
-    /// Logs notes that the trail can't take.
+    /// Logs notes that cannot be stored in the audit trail.
     fn log_only(&self, notes: Vec<Note>) {
         let time_millis = self.meta.now().0;
         for note in notes {

@@ -1,4 +1,4 @@
-//! The audit notes of an edit. Pure.
+//! Builds the audit notes for an edit. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,17 @@ use broker_records::{Actor, Provenance, RecordKey, Via, json_bytes};
 
 use super::describe::note_of;
 
-/// Most bytes of notes in one command. The others are only logged.
+/// Maximum size of the notes in one command. The rest are only logged.
 const NOTES_BYTES_MAX: usize = 1 << 20;
 
 /// The actors behind an edit.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Author<'a> {
-    /// One actor made all of it.
+    /// A single actor made the whole edit.
     Actor(&'a Actor),
-    /// The operator passes edits of objects on. It is the actor where it names no object.
+    /// The operator relays resource edits. It is itself the actor for records without provenance.
     Objects(&'a Actor, &'a BTreeMap<RecordKey, Provenance>),
-    /// A broker reads its files for the first time, so nobody has changed a right.
+    /// The initial load of a broker's files, which is not a permission change.
     Nobody,
 }
 

@@ -1,4 +1,4 @@
-//! The directory that holds everything a broker must not forget. One process at a time. IO.
+//! The broker's data directory, locked by one process at a time. IO.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -8,20 +8,20 @@ use std::path::{Path, PathBuf};
 
 use broker_process::atomic_file::{sync_parent, write_file_atomically};
 
-/// Counts the processes.
+/// The start counter's file name.
 const STARTS: &str = "starts";
 
-/// What the names of folders begin with that hold what was damaged.
+/// Name prefix of quarantine directories for corrupt data.
 const ASIDE: &str = "damaged-";
 
-/// How many folders a data directory has with what was damaged and set aside.
+/// Counts the quarantine directories in a data directory.
 #[must_use]
 pub fn count_set_aside(data_directory: &Path) -> u64 {
     let entries = fs::read_dir(data_directory).into_iter().flatten().flatten();
     entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE)).count() as u64
 }
 
-/// A data directory that this process holds; released when dropped.
+/// A locked data directory. Dropping it releases the lock.
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,
@@ -32,27 +32,27 @@ pub struct DataDirectory {
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirectoryError {
     /// It can't be created, opened or locked.
-    #[error("open the data directory {}", path.display())]
+    #[error("cannot open the data directory {}", path.display())]
     Io {
         /// The directory, or the file within.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error("data directory {} is in use by {holder}: give each broker its own", path.display())]
     InUse {
         /// The directory.
         path: PathBuf,
-        /// Who has it.
+        /// The lock holder.
         holder: LockHolder,
     },
 }
 
-/// The process that has a data directory.
+/// The process that has locked a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LockHolder {
-    /// Its number; `None`: it is not seen from here, in another container for example.
+    /// Its PID; `None` if it is not visible, for example in another container.
     pub process: Option<u32>,
 }
 
@@ -77,13 +77,13 @@ impl LockHolder {
     }
 }
 
-/// Who has the lock of a whole file, by its inode: the device is told otherwise by some file systems.
-/// Spec: proc_locks(5).
+/// Finds the holder of a file lock by inode only, because some file systems report a different
+/// device. Spec: proc_locks(5).
 fn holder(locks: &str, inode: u64) -> Option<u32> {
     let inode = format!(":{inode}");
     locks.lines().find_map(|line| {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
-        // Who waits for a lock has an arrow there.
+        // Lines for blocked waiters have an arrow in this position.
         let [_, "FLOCK", _, _, process, file, ..] = words[..] else { return None };
         file.ends_with(&inode).then(|| process.parse().ok()).flatten()
     })
@@ -130,11 +130,10 @@ impl DataDirectory {
         }
     }
 
-    /// Counts the processes that had this directory: the number of this one, above all before it.
-    /// Unlike a clock it never goes back.
+    /// Increments and returns the start counter. Unlike a clock, it never decreases.
     ///
     /// # Errors
-    /// `Io`: the count can't be kept.
+    /// `Io` if the counter cannot be stored.
     pub fn count_start(&self) -> Result<u64, DataDirectoryError> {
         let path = self.path.join(STARTS);
         let failed = |source| DataDirectoryError::Io { path: path.clone(), source };
@@ -148,7 +147,7 @@ impl DataDirectory {
     fn starts(&self) -> io::Result<Option<u64>> {
         match fs::read_to_string(self.path.join(STARTS)) {
             Ok(text) => {
-                let no_number = || io::Error::new(io::ErrorKind::InvalidData, "it holds no number");
+                let no_number = || io::Error::new(io::ErrorKind::InvalidData, "not a number");
                 text.trim().parse().map(Some).map_err(|_| no_number())
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -156,8 +155,8 @@ impl DataDirectory {
         }
     }
 
-    /// Sets a count of starts aside that is none, and goes on from `above`, which is to be above all
-    /// counts there can have been. Gives where the file is now; `None`: there was nothing to mend.
+    /// Quarantines a corrupt start counter and resumes from `above`, which must exceed all earlier
+    /// values. Returns the file's new path; `None` if it was intact.
     ///
     /// # Errors
     /// `Io`: it can't be read or written.
@@ -175,8 +174,7 @@ impl DataDirectory {
         }
     }
 
-    /// Moves log and snapshots out of the way, so that the next start finds neither; gives where
-    /// they are now. The identity stays.
+    /// Quarantines the log and snapshots, but not the identity. Returns their new location.
     ///
     /// # Errors
     /// `Io`: something can't be moved.
@@ -197,7 +195,7 @@ impl DataDirectory {
         Ok(aside)
     }
 
-    /// Moves one file out of the way; gives where it is now.
+    /// Quarantines one file and returns its new path.
     ///
     /// # Errors
     /// `Io`: it can't be moved.
@@ -209,7 +207,7 @@ impl DataDirectory {
         Ok(aside)
     }
 
-    /// A new folder for what is damaged.
+    /// Creates a quarantine directory.
     fn new_aside(&self) -> Result<PathBuf, DataDirectoryError> {
         let names = (1u64..).map(|number| self.path.join(format!("{ASIDE}{number}")));
         let mut free = names.skip_while(|path| path.exists());
@@ -225,19 +223,19 @@ impl DataDirectory {
         &self.path
     }
 
-    /// Where the write-ahead log lies.
+    /// The write-ahead log directory.
     #[must_use]
     pub fn log_path(&self) -> PathBuf {
         self.path.join("log")
     }
 
-    /// Where the bodies of queued messages lie.
+    /// The directory of queued message bodies.
     #[must_use]
     pub fn segments_path(&self) -> PathBuf {
         self.path.join("segments")
     }
 
-    /// Where snapshots lie.
+    /// The snapshot directory.
     #[must_use]
     pub fn snapshots_path(&self) -> PathBuf {
         self.path.join("snapshots")

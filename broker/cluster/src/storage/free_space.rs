@@ -1,4 +1,4 @@
-//! Whether a disk has room for what the log and the next snapshot need. IO: one call.
+//! Monitors free disk space for the log and the next snapshot. IO: one system call.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,19 +9,19 @@ use tokio::sync::watch;
 
 use super::log_segment::SEGMENT_BYTES;
 
-/// Between two looks.
+/// Interval between checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Segments that there must be room for beside a snapshot.
+/// Log segments to reserve space for, in addition to a snapshot.
 const SEGMENTS_RESERVED: u64 = 2;
 
-/// What everybody may know of the room on the disk.
+/// Disk space state, shared between threads.
 #[derive(Debug)]
 pub(super) struct FreeSpace {
     is_low: watch::Sender<bool>,
-    /// Bytes that the next snapshot takes, about.
+    /// Estimated size of the next snapshot.
     snapshot_bytes: AtomicU64,
-    /// Free bytes as of the last look.
+    /// Free bytes at the last check.
     free_bytes: AtomicU64,
 }
 
@@ -41,12 +41,12 @@ impl FreeSpace {
         self.is_low.subscribe()
     }
 
-    /// Keeps room for a snapshot of so many bytes.
+    /// Reserves space for a snapshot of this size.
     pub(super) fn reserve(&self, snapshot_bytes: u64) {
         self.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
     }
 
-    /// Free bytes as of the last look; `None` before the first.
+    /// Free bytes at the last check; `None` before the first.
     pub(super) fn free_bytes(&self) -> Option<u64> {
         let free = self.free_bytes.load(Ordering::Relaxed);
         (free != u64::MAX).then_some(free)
@@ -58,18 +58,18 @@ impl FreeSpace {
             *known = is_low;
             if has_changed && is_low {
                 tracing::warn!(
-                    "the disk is nearly full: no message is taken that would have to be kept; \
-                     make room, or enlarge the volume"
+                    "the disk is nearly full: rejecting messages that must be stored; free up \
+                     space, or enlarge the volume"
                 );
             } else if has_changed {
-                tracing::info!("the disk has room again: messages are taken as before");
+                tracing::info!("the disk has free space again: accepting messages");
             }
             has_changed
         });
     }
 }
 
-/// Looks at the disk from time to time.
+/// Checks free disk space periodically.
 pub(super) struct SpaceWatch {
     directory: PathBuf,
     looked_at: Option<Instant>,
@@ -80,7 +80,7 @@ impl SpaceWatch {
         Self { directory: directory.to_owned(), looked_at: None }
     }
 
-    /// The disk has just refused a write: it is low, whatever a look finds.
+    /// Marks disk space as low after a failed write, regardless of the reported free space.
     pub(super) fn look_while_full(&self, space: &FreeSpace) {
         if let Ok(free) = free_bytes(&self.directory) {
             space.free_bytes.store(free, Ordering::Relaxed);
@@ -88,7 +88,7 @@ impl SpaceWatch {
         space.set_low(true);
     }
 
-    /// Looks, unless it did just now. `ready_bytes` are those of files that are made already.
+    /// Checks free space, unless checked recently. `ready_bytes` is the preallocated space.
     pub(super) fn look(&mut self, space: &FreeSpace, ready_bytes: u64) {
         if self.looked_at.is_some_and(|at| at.elapsed() < LOOK_INTERVAL) {
             return;
@@ -98,23 +98,23 @@ impl SpaceWatch {
             Ok(free) => {
                 space.free_bytes.store(free, Ordering::Relaxed);
                 let snapshot = space.snapshot_bytes.load(Ordering::Relaxed);
-                // Some more than what it needs, until it counts as having room again.
+                // Hysteresis: leaving the low state requires extra space.
                 let more = if space.is_low() { SEGMENT_BYTES } else { 0 };
                 let needed = SEGMENTS_RESERVED * SEGMENT_BYTES + snapshot + more;
                 space.set_low(free.saturating_add(ready_bytes) < needed);
             }
-            // Nobody knows: the write that fails will tell.
+            // Free space is unknown, so rely on write errors.
             Err(_) => space.set_low(false),
         }
     }
 }
 
-/// Whether an error says that the disk has no room.
+/// Whether an error means that the disk is full.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// An error as what the disk said, where it was the disk.
+/// Converts to an I/O error, preserving an underlying disk error.
 pub(crate) fn into_io(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     let source = error.source().and_then(|source| source.downcast_ref::<io::Error>());
     match source.map(io::Error::kind) {

@@ -1,4 +1,4 @@
-//! Where the log's entries lie on disk, so that they need not be in memory. IO: reads.
+//! Indexes the disk locations of log entries, so that they need not stay in memory. IO: reads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -36,7 +36,7 @@ impl SegmentReader {
     }
 }
 
-/// Where an entry's frame lies.
+/// The location of an entry's frame.
 #[derive(Debug, Clone)]
 pub(super) struct EntryPlace {
     segment: Arc<SegmentReader>,
@@ -61,7 +61,7 @@ impl EntryPlace {
     }
 }
 
-/// A group's entries, without a gap.
+/// The locations of a group's contiguous entries.
 #[derive(Debug, Default)]
 struct Places {
     first: u64,
@@ -75,7 +75,7 @@ pub(super) struct EntryIndex {
 }
 
 impl EntryIndex {
-    /// Takes in a record that is durable, whose frame lies there.
+    /// Indexes a durable record at the given location.
     pub(super) fn take(&mut self, record: &LogRecord, segment: &Arc<SegmentReader>, offset: u64) {
         let Places { first, places } = self.groups.entry(record.group).or_default();
         match record.kind {
@@ -100,7 +100,7 @@ impl EntryIndex {
         }
     }
 
-    /// Where those of these entries lie that are there, from the first on.
+    /// Returns the locations of the existing entries from the start of `range`.
     pub(super) fn places(&self, group: GroupId, range: Range<u64>) -> Vec<EntryPlace> {
         let Some(Places { first, places }) = self.groups.get(&group) else { return Vec::new() };
         if range.start < *first {

@@ -1,8 +1,8 @@
-//! Reads the write-ahead log when a broker starts, and cuts what a crash left half written. IO.
+//! Recovers the write-ahead log at startup, truncating torn writes. IO.
 //!
-//! Only the last batch of the last segment may be incomplete: it was never acknowledged. Damage
-//! anywhere else means that acknowledged records are lost; a broker that went on would break its
-//! word as a voter, so it refuses to start and says what to do.
+//! Only the last batch of the last segment may be incomplete, as it was never acknowledged.
+//! Corruption elsewhere means that acknowledged records are lost. Continuing would violate Raft's
+//! guarantees, so the broker refuses to start and explains how to recover.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File, OpenOptions};
@@ -24,22 +24,22 @@ use super::record::{ALIGNMENT, BodyError, Frame, GroupId, LogRecord, RecordKind,
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// A file can't be read or written.
-    #[error("access the log at {}", path.display())]
+    #[error("cannot access the log at {}", path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// Records that were acknowledged once can't be read any more.
+    /// Acknowledged records are corrupt.
     #[error(
-        "log segment {} is damaged at byte {offset}, where it was whole once: \
-         remove this broker from the cluster and start it with an empty data directory", path.display()
+        "log segment {} is damaged at byte {offset}, in data that was already synced: remove this \
+         broker from the cluster and start it with an empty data directory", path.display()
     )]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset.
         offset: u64,
     },
     /// A segment is missing between two others.
@@ -48,30 +48,30 @@ pub enum LogError {
         /// The file that should be there.
         path: PathBuf,
     },
-    /// A later version has written it.
+    /// A newer version wrote the segment.
     #[error("log segment {} was written by a newer broker: {reason}", path.display())]
     Newer {
         /// The file.
         path: PathBuf,
-        /// What is unknown.
+        /// The unsupported version or record kind.
         reason: String,
     },
 }
 
-/// What recovery found, for the log and the tests.
+/// Recovery statistics, for logging and tests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Segments read.
     pub segments: usize,
     /// Records read.
     pub records: u64,
-    /// Bytes of an incomplete last batch that were cut.
+    /// Bytes truncated from an incomplete last batch.
     pub cut_bytes: u64,
-    /// Whole records among them.
+    /// Complete records in the truncated bytes.
     pub cut_records: u64,
 }
 
-/// What the log holds of one group.
+/// The recovered log state of one Raft group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecoveredGroup {
     /// The last vote, in its owner's encoding.
@@ -80,16 +80,15 @@ pub struct RecoveredGroup {
     pub committed: Option<Bytes>,
     /// Index and encoded log id of the last purged entry.
     pub purged: Option<(u64, Bytes)>,
-    /// The entries, by index and without a gap; `None` for the earlier ones of many, which are to be
-    /// read where they lie.
+    /// Contiguous entries by index. Older payloads are `None` and must be read from disk.
     pub entries: VecDeque<(u64, Option<Bytes>)>,
-    /// How many of the first have no payload here.
+    /// The number of leading entries without a cached payload.
     bare: usize,
     /// Bytes of the payloads.
     bytes: usize,
 }
 
-/// Bytes of entries that are given from memory; those before them are read again.
+/// Maximum size of the cached payloads. Older ones are read from disk again.
 const RECOVERED_BYTES_MAX: usize = 8 << 20;
 
 impl RecoveredGroup {
@@ -98,7 +97,7 @@ impl RecoveredGroup {
         last.or(self.purged.as_ref().map(|(index, _)| *index)).map(|index| index + 1)
     }
 
-    /// Takes in the next record of the group; false when it can't follow those before it.
+    /// Applies the group's next record; false if it is out of sequence.
     pub fn take(&mut self, record: LogRecord) -> bool {
         match record.kind {
             RecordKind::Vote => self.vote = Some(record.payload),
@@ -118,7 +117,7 @@ impl RecoveredGroup {
                 }
                 self.drop_from(record.index);
                 let is_next = self.next_index().is_none_or(|next| next == record.index);
-                // Segments in front of this one are gone, by a purge whose record is still to come.
+                // Earlier segments were deleted by a purge whose record comes later.
                 let is_first = self.entries.is_empty() && self.next_index() < Some(record.index);
                 if !is_next && !is_first {
                     return false;
@@ -141,7 +140,7 @@ impl RecoveredGroup {
         self.purged.as_ref().is_some_and(|(purged, _)| first > Some(purged + 1))
     }
 
-    /// Copies what is kept: a few bytes of a segment would hold all of it in memory.
+    /// Copies the retained data, because a small slice would keep a whole segment in memory.
     fn let_go_of_segments(&mut self) {
         let entries = self.entries.iter_mut().filter_map(|(_, payload)| payload.as_mut());
         let purged = self.purged.as_mut().map(|(_, payload)| payload);
@@ -160,7 +159,7 @@ impl RecoveredGroup {
     }
 }
 
-/// Where the writer goes on.
+/// The state from which the writer resumes.
 pub(super) struct Recovery {
     pub(super) groups: BTreeMap<GroupId, RecoveredGroup>,
     pub(super) report: RecoveryReport,
@@ -169,7 +168,7 @@ pub(super) struct Recovery {
     /// The last segment with the offset after its last record; `None` when there is none.
     pub(super) tail: Option<(u64, File, u64)>,
     pub(super) last_batch: u64,
-    /// Where the entries lie.
+    /// The entries' locations.
     pub(super) index: EntryIndex,
 }
 
@@ -226,7 +225,7 @@ fn read_segment(
             tracing::warn!(path = %path.display(), "removing a log segment that was never used");
             return fs::remove_file(&path).map_err(failed);
         }
-        // Records were written here once: the header was whole then.
+        // The segment contains records, so its header was once complete.
         Header::Unfinished => return Err(LogError::Damaged { path, offset: 0 }),
         Header::Newer { version } => {
             let reason = format!("segment version {version}");
@@ -255,7 +254,7 @@ fn read_segment(
             offset,
             cut_bytes = rest.written_bytes,
             cut_records = rest.records,
-            "cut an incomplete batch off the log; it had not been acknowledged"
+            "truncated an incomplete batch from the log; it had not been acknowledged"
         );
     }
     if is_last {
@@ -297,7 +296,7 @@ fn take_frame(
     }
 }
 
-/// What lies behind the last good record.
+/// The data after the last valid record.
 struct Rest {
     /// Up to the last byte that is not zero.
     written_bytes: u64,
@@ -308,11 +307,11 @@ struct Rest {
 }
 
 impl Rest {
-    /// Whether a record is missing of a batch that was synced: one after which a later batch was
-    /// begun. `before` is the batch of the last good record in front. A batch that lacks nothing but
-    /// its last record can't be told from a whole one before a torn one.
+    /// Whether a synced batch, meaning one followed by a later batch, is missing a record. `before`
+    /// is the last valid record's batch. A batch that lacks only its last record is
+    /// indistinguishable from a complete batch followed by a torn one.
     fn was_whole_once(&self, before: u64) -> bool {
-        // What is missing belongs to the batch of the record in front of it, or to the next one.
+        // The missing data belongs to the preceding record's batch or to the next.
         self.batches
             .is_some_and(|(first, last)| last > before + 1 || first <= before && last > before)
     }
@@ -321,7 +320,7 @@ impl Rest {
 fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> Rest {
     const ZEROS: &[u8] = &[0; 4096];
     let rest = content.get(offset..).unwrap_or_default();
-    // Most of a preallocated segment is zeros, which are passed over a page at a time.
+    // Most of a preallocated segment is zeros, which are skipped a page at a time.
     let zeros = rest.rchunks_exact(ZEROS.len()).take_while(|page| *page == ZEROS).count();
     let used = &rest[..rest.len() - zeros * ZEROS.len()];
     let written = used.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
@@ -341,7 +340,7 @@ fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> Rest {
     found
 }
 
-/// Overwrites with zeros: a later, shorter batch must not leave a piece of this one behind it.
+/// Zeroes the torn batch, so that no fragment remains after a later, shorter one.
 fn cut(path: &Path, offset: u64, bytes: u64) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     file.write_all_at(&vec![0u8; bytes as usize], offset)?;

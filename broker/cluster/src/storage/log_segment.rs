@@ -1,4 +1,4 @@
-//! One file of the write-ahead log: preallocated, so that an fsync writes no metadata. IO.
+//! Write-ahead log segment files, preallocated so that an fsync writes no metadata. IO.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -10,12 +10,11 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use broker_process::atomic_file::sync_parent;
 
-/// Bytes of a segment, header included. Written as zeros when it is made: reserved but unwritten
-/// blocks would cost the file system a journal entry at each fsync.
+/// Segment size, including the header. Zero-filled on creation, because unwritten extents would
+/// cost a file system journal entry per fsync.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
 
-/// From this size of batches on, the journal entry costs less than the zeros, so the blocks are only
-/// reserved.
+/// Batch size from which journalling is cheaper than zero-filling, so blocks are only reserved.
 const LARGE_BATCH_BYTES: u64 = 32 << 10;
 
 /// Where the first frame starts.
@@ -26,15 +25,14 @@ const SEGMENT_VERSION: u16 = 1;
 
 const SEGMENT_MAGIC: &[u8; 8] = b"DUNLINLG";
 
-/// What a segment's header says.
+/// The result of checking a segment header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Header {
-    /// As it should be.
+    /// The header is valid.
     Whole,
-    /// The segment was being made when the process ended, and no record can be in it, if there is
-    /// nothing behind the header; else the header is damaged.
+    /// Segment creation was interrupted or, if data follows, the header is corrupt.
     Unfinished,
-    /// A later broker wrote it.
+    /// A newer version wrote the segment.
     Newer {
         /// Its version.
         version: u16,
@@ -46,14 +44,14 @@ pub(super) fn segment_path(directory: &Path, sequence: u64) -> PathBuf {
     directory.join(format!("{sequence:016x}.log"))
 }
 
-/// The sequence that a file name stands for; `None` for other files.
+/// Parses the sequence number from a segment's file name; `None` for other files.
 pub(super) fn segment_sequence(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?.strip_suffix(".log")?;
     (name.len() == 16).then(|| u64::from_str_radix(name, 16).ok()).flatten()
 }
 
-/// Makes a segment of at least `bytes`: zeros first, the header last, everything synced. Takes the
-/// spare one where there is one that is large enough. What it can't finish it removes.
+/// Creates and syncs a segment of at least `bytes`, writing the header last. Uses the spare if it
+/// is large enough. Removes the file on failure.
 pub(super) fn create_segment(
     directory: &Path,
     sequence: u64,
@@ -76,20 +74,19 @@ pub(super) fn create_segment(
     Ok(file)
 }
 
-/// A segment that has no number yet: its room on the disk is taken while there is some, and it is
-/// there when it is needed.
+/// A preallocated, unnumbered segment, which reserves disk space before it is needed.
 #[derive(Debug)]
 pub(super) struct Spare {
     file: File,
 }
 
 impl Spare {
-    /// Makes it, for batches of about so many bytes.
+    /// Creates the spare, for batches of about `batch_bytes`.
     pub(super) fn create(directory: &Path, batch_bytes: u64) -> io::Result<Self> {
         Ok(Self { file: zeros(&spare_path(directory), SEGMENT_BYTES, batch_bytes)? })
     }
 
-    /// The one that an earlier process has left, if it is whole.
+    /// Returns the spare left by an earlier process, if it is complete.
     pub(super) fn find(directory: &Path) -> Option<Self> {
         let file = OpenOptions::new().read(true).write(true).open(spare_path(directory)).ok()?;
         (file.metadata().ok()?.len() == SEGMENT_BYTES).then_some(Self { file })
@@ -128,10 +125,10 @@ fn zeros(path: &Path, bytes: u64, batch_bytes: u64) -> io::Result<File> {
     Ok(file)
 }
 
-/// Gives the room of a file back that was never used.
+/// Removes a file that was never used.
 fn drop_unfinished(path: &Path) {
     if let Err(error) = fs::remove_file(path) {
-        tracing::warn!(%error, path = %path.display(), "unfinished log segment is left behind");
+        tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished log segment");
     }
 }
 
@@ -152,8 +149,8 @@ pub(super) fn check_header(sequence: u64, content: &Bytes) -> Header {
     if is_whole { Header::Whole } else { Header::Unfinished }
 }
 
-/// Whether a segment holds no record and no piece of one: its zeros are synced before its header,
-/// so that a header half written has nothing else behind it.
+/// Whether a segment contains no record data. Zeros are synced before the header, so only zeros can
+/// follow a torn header.
 pub(super) fn has_nothing_behind_header(content: &Bytes) -> bool {
     let behind = content.get(SEGMENT_HEADER_BYTES as usize..).unwrap_or_default();
     behind.iter().all(|byte| *byte == 0)

@@ -1,4 +1,4 @@
-//! The thread that writes the write-ahead log: one fsync for all that has gathered. IO.
+//! The write-ahead log's writer thread, with group commit: one fsync per batch. IO.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,29 +21,28 @@ use broker_process::latency::Latency;
 use broker_process::sync::lock;
 use broker_process::vital;
 
-/// Bytes that may wait for the writer; who has more to write waits for room.
+/// Maximum queued bytes. Further appends wait.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 
-/// Wait before the disk is looked at while nothing is written: others fill it, too.
+/// Free space check interval while idle, because other writers also fill the disk.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Wait before a full disk is looked at again.
+/// Free space check interval while the disk is full.
 const FULL_PAUSE: Duration = Duration::from_millis(500);
 
-/// Called on the writer's thread once the records are durable, or can't be made so.
+/// Called on the writer thread once the records are durable or the write has failed.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// The log's counters since the start.
 #[derive(Debug, Default)]
 pub struct LogWriterStats {
-    /// Fsyncs, that is batches.
+    /// Fsync calls, one per batch.
     pub syncs: AtomicU64,
     /// Records written.
     pub records: AtomicU64,
     /// Bytes written, frames and padding included.
     pub bytes: AtomicU64,
-    /// How long a batch took, from its write to the end of its fsync; waits for room are no part of
-    /// it.
+    /// Write and fsync latency per batch, excluding waits for disk space.
     pub sync: Latency,
 }
 
@@ -52,10 +51,10 @@ struct Queue {
     records: Vec<LogRecord>,
     bytes: usize,
     completions: Vec<Completion>,
-    /// The newest of each group: written with the next batch, not for their own sake.
+    /// Each group's latest deferred record, written with the next batch.
     notes: BTreeMap<GroupId, LogRecord>,
     is_closed: bool,
-    /// A write failed: nothing is written any more, and never tried again.
+    /// Set after a failed write. The failure is permanent.
     failure: Option<String>,
 }
 
@@ -87,10 +86,10 @@ struct Handle {
 }
 
 impl LogWriter {
-    /// Reads the log in `directory` and starts the writer's thread behind it.
+    /// Recovers the log in `directory` and starts the writer thread.
     ///
     /// # Errors
-    /// As [`LogError`] says; an incomplete last batch is none of them, it is cut.
+    /// See [`LogError`]. An incomplete last batch is truncated, and is not an error.
     pub fn open(
         directory: &Path,
     ) -> Result<(Self, BTreeMap<GroupId, RecoveredGroup>, RecoveryReport), LogError> {
@@ -120,12 +119,12 @@ impl LogWriter {
         Ok(Self { handle: Arc::new(handle) })
     }
 
-    /// Queues records, in order and whole: after a crash the log holds a prefix of what was
-    /// queued. Waits while the queue is full.
+    /// Queues records in order, waiting while the queue is full. After a crash the log contains a
+    /// prefix of whole records.
     ///
     /// # Errors
-    /// When the log is closed, an earlier write has failed, or a record is too long; the
-    /// completion is called with the error as well.
+    /// When the log is closed, an earlier write has failed, or a record is too long; the completion
+    /// is called with the error as well.
     pub async fn append(&self, records: Vec<LogRecord>, completion: Completion) -> io::Result<()> {
         let shared = &self.handle.shared;
         let longest = records.iter().map(|record| record.payload.len()).max().unwrap_or(0);
@@ -137,7 +136,7 @@ impl LogWriter {
         let bytes = records.iter().map(LogRecord::frame_bytes).sum::<usize>();
         let mut append = Some(Append { records, bytes, completion });
         loop {
-            // Registered before the look, so that no wake-up is missed.
+            // Register before checking, so that no wake-up is missed.
             let mut room = std::pin::pin!(shared.room.notified());
             room.as_mut().enable();
             if let Some(result) = shared.try_queue(&mut append) {
@@ -154,47 +153,46 @@ impl LogWriter {
     pub async fn append_durably(&self, records: Vec<LogRecord>) -> io::Result<()> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let completion = Box::new(move |result| {
-            // Who waited may be gone; the records are in the log all the same.
+            // The caller may have cancelled; the records are written regardless.
             let _ = sender.send(result);
         });
         self.append(records, completion).await?;
         receiver.await.map_err(io::Error::other)?
     }
 
-    /// Leaves a record to be written with the next batch, or at the close; a later one of the
-    /// group takes its place. For what is good to know after a restart but need not be durable.
+    /// Defers a record until the next batch or close, replacing the group's previous deferred
+    /// record. For hints that help after a restart but need not be durable.
     pub fn note(&self, record: LogRecord) {
         self.handle.shared.lock().notes.insert(record.group, record);
     }
 
-    /// Writes what is queued, then ends the thread. Later appends fail.
+    /// Flushes the queue and stops the thread. Later appends fail.
     pub fn close(&self) {
         self.handle.close();
     }
 
-    /// Reads the payloads of durable entries, from the first of them on; fewer where the others are
-    /// purged. Blocks.
+    /// Reads the payloads of durable entries from the start of `range`; fewer if some are purged.
+    /// Blocks.
     ///
     /// # Errors
-    /// One can't be read, or is not what was written; it may have been purged meanwhile.
+    /// An entry is unreadable or corrupt, possibly because of a concurrent purge.
     pub fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>> {
         let places = lock(&self.handle.shared.index).places(group, range);
         places.iter().map(super::log_index::EntryPlace::read).collect()
     }
 
-    /// Whether the disk is so full that nothing should be added to the log that can be turned down,
-    /// and changes of it.
+    /// Watches whether disk space is so low that optional log writes should be rejected.
     #[must_use]
     pub fn is_disk_low(&self) -> watch::Receiver<bool> {
         self.handle.shared.space.watch()
     }
 
-    /// Keeps room for a snapshot of so many bytes before the disk counts as full.
+    /// Includes a snapshot of this size in the low-disk threshold.
     pub fn reserve(&self, snapshot_bytes: u64) {
         self.handle.shared.space.reserve(snapshot_bytes);
     }
 
-    /// Free bytes of the disk as of the last look; `None`: not known.
+    /// Free disk space at the last check, if known.
     #[must_use]
     pub fn free_bytes(&self) -> Option<u64> {
         self.handle.shared.space.free_bytes()
@@ -232,7 +230,7 @@ impl Shared {
         lock(&self.queue)
     }
 
-    /// Takes the append when there is room for it; `None` when there is not.
+    /// Queues the append; `None` if the queue is full.
     fn try_queue(&self, append: &mut Option<Append>) -> Option<io::Result<()>> {
         let mut queue = self.lock();
         let error = queue.error();
@@ -268,7 +266,7 @@ impl Queue {
 type Batch = (Vec<LogRecord>, Vec<Completion>);
 
 impl Shared {
-    /// Waits for what is to be written; `None` at the end. Looks at the disk meanwhile.
+    /// Waits for the next batch while monitoring disk space; `None` once closed.
     fn next_batch(&self, file: &SegmentFile, watch: &mut SpaceWatch) -> Option<Batch> {
         let mut queue = self.lock();
         while queue.records.is_empty() && queue.completions.is_empty() && !queue.is_closed {
@@ -290,7 +288,7 @@ impl Shared {
         Some((records, std::mem::take(&mut queue.completions)))
     }
 
-    /// Waits for a while, or for the end; says whether it is the end.
+    /// Sleeps until a timeout or close. Returns whether the log is closed.
     fn pause(&self) -> bool {
         let queue = self.lock();
         let is_open = |queue: &mut Queue| !queue.is_closed;
@@ -299,8 +297,8 @@ impl Shared {
     }
 }
 
-/// Writes a batch, once there is room for it. Of one that the disk had no room for nothing was
-/// synced: it is written again, as the same batch, where it was to stand.
+/// Writes a batch, retrying while the disk is full. A failed attempt synced nothing, so the retry
+/// uses the same batch number and offset.
 fn write(
     shared: &Shared,
     file: &mut SegmentFile,
@@ -354,14 +352,13 @@ fn run(shared: &Shared, mut file: SegmentFile, mut watch: SpaceWatch) {
     }
 }
 
-/// Removes one purged segment, and further ones until somebody waits for the next batch.
+/// Removes at least one purged segment, continuing until an append is waiting.
 fn remove_purged(shared: &Shared, file: &mut SegmentFile) -> io::Result<()> {
     while file.remove_one_purged()? && shared.lock().completions.is_empty() {}
     Ok(())
 }
 
-/// A failed fsync may have dropped the pages it could not write: trying again would report
-/// success for what is lost.
+/// Fails permanently. A failed fsync may drop dirty pages, so a retry could falsely succeed.
 fn fail(shared: &Shared, error: &io::Error, mut completions: Vec<Completion>) {
     tracing::error!(%error, "writing the log failed; this broker must stop");
     {

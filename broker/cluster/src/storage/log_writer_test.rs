@@ -1,4 +1,4 @@
-//! Nobody is told that a record is durable before the disk has said so.
+//! Tests that records are reported as durable only after a successful fsync.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;

@@ -1,16 +1,15 @@
-//! What a broker keeps on disk: its data directory, the write-ahead log, snapshots.
+//! On-disk storage: the data directory, the write-ahead log and snapshots.
 //!
-//! Layer: below the cluster module, above nothing. IO. It knows records and bytes, not consensus
-//! and not MQTT.
+//! Layer: lowest. IO. It handles records and bytes, independently of Raft and MQTT.
 //!
 //! Layout of the data directory:
 //! - `lock`: held by the running process.
-//! - `identity.json`: who this directory is (see [`crate::node_identity`]).
-//! - `damaged-<number>`: what a broker that stands alone could not read, and has set aside: log,
-//!   snapshots and segments, or one of the files above and below.
-//! - `starts`: how many processes have had the directory.
-//! - `log/<sequence>.log`: segments of the write-ahead log; `log/spare`: zeros, the next one.
-//! - `snapshots/<group>.snapshot`: one per group; `….unfinished`: those being written or received.
+//! - `identity.json`: the directory's identity (see [`crate::node_identity`]).
+//! - `damaged-<number>`: corrupt data quarantined by a stand-alone broker: the log, snapshots and
+//!   segments, or `identity.json` or `starts`.
+//! - `starts`: the process start counter.
+//! - `log/<sequence>.log`: write-ahead log segments; `log/spare`: the preallocated next one.
+//! - `snapshots/<group>.snapshot`: one per group; `….unfinished`: being written or received.
 //! - `segments/<identifier>.segment`: the bodies of queued messages.
 
 mod data_directory;

@@ -1,9 +1,9 @@
-//! Records of the write-ahead log and their frames. Pure.
+//! The record format of the write-ahead log. Pure.
 //!
 //! Frame: `[u32 magic][u32 body length][u64 batch][u32 crc][body]`, little endian, padded with
-//! zeros to a multiple of 8. Body: `[u8 version][u8 kind][u32 group][u64 index][payload]`.
-//! A batch is what one fsync covered. Batch `n + 1` is written only after `n` was synced, so a
-//! whole record of a later batch proves that all before it had once been safe on disk.
+//! zeros to a multiple of 8. Body: `[u8 version][u8 kind][u32 group][u64 index][payload]`. A batch
+//! is the data covered by one fsync. Batch `n + 1` is written only after `n` is synced, so a valid
+//! record proves that all earlier batches were durable.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -22,8 +22,8 @@ pub(super) const ALIGNMENT: usize = 8;
 /// Bytes of a body before its payload.
 const BODY_HEADER_BYTES: usize = 14;
 
-/// Longest body: twice what a log entry may have with the largest packet that a broker alone may be
-/// set to take. A segment grows to hold one that is longer than a segment usually is.
+/// Maximum body size: twice a log entry with the largest packet that a stand-alone broker allows. A
+/// segment grows to fit an oversized record.
 pub(super) const BODY_BYTES_MAX: usize = 640 << 20;
 
 /// Which log a record belongs to; all groups of a node share one write-ahead log.
@@ -35,11 +35,11 @@ impl GroupId {
     pub const META: Self = Self(0);
 }
 
-/// What a record says. The number is on disk: never reused for something else.
+/// The record type. These numbers are stored on disk and must never be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum RecordKind {
-    /// A log entry at `index`; replaces what stood there and drops all after it.
+    /// A log entry at `index`. Replaces any existing entries from that index on.
     Entry = 1,
     /// The vote; `index` is unused.
     Vote = 2,
@@ -62,13 +62,13 @@ impl RecordKind {
 /// One record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogRecord {
-    /// Whose.
+    /// The Raft group.
     pub group: GroupId,
-    /// What.
+    /// The record type.
     pub kind: RecordKind,
     /// Log index, where the kind has one; else 0.
     pub index: u64,
-    /// The rest, in the owner's encoding.
+    /// The payload, encoded by the group.
     pub payload: Bytes,
 }
 
@@ -86,7 +86,7 @@ pub(super) enum BodyError {
 }
 
 impl LogRecord {
-    /// Bytes that the frame takes, padding and all.
+    /// The frame's size, including padding.
     pub(super) fn frame_bytes(&self) -> usize {
         (FRAME_HEADER_BYTES + BODY_HEADER_BYTES + self.payload.len()).next_multiple_of(ALIGNMENT)
     }
@@ -132,7 +132,7 @@ impl LogRecord {
 pub(super) struct Frame {
     pub(super) batch: u64,
     pub(super) body: Bytes,
-    /// Bytes it takes, padding and all.
+    /// Size, including padding.
     pub(super) bytes: usize,
 }
 
@@ -157,8 +157,7 @@ pub(super) fn frame_at(segment: u64, content: &Bytes, offset: usize) -> Option<F
     Some(Frame { batch, body: content.slice(start..start + body_bytes), bytes })
 }
 
-/// The segment is part of it, so that a block that a file system hands out again with old
-/// content never passes for a record.
+/// Includes the segment number, so that stale data in a reused block is never a valid record.
 fn checksum(segment: u64, batch: u64, body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&segment.to_le_bytes());

@@ -1,5 +1,4 @@
-//! The log's segments as the writer sees them: where the next frame goes, and which segments can
-//! go. IO.
+//! Appends to, rotates and deletes write-ahead log segments. IO.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
@@ -20,7 +19,7 @@ use super::record::{GroupId, LogRecord, RecordKind};
 use broker_process::atomic_file::sync_parent;
 use broker_process::sync::lock;
 
-/// What a new segment must repeat, so that the ones before it can go.
+/// The state that each new segment repeats, so that earlier segments can be deleted.
 #[derive(Default)]
 struct HardState {
     vote: Option<Bytes>,
@@ -60,12 +59,12 @@ impl HardState {
     }
 }
 
-/// What frames are written to.
+/// The file that frames are written to.
 pub(super) trait LogFile: Send {
     /// Writes all bytes, from an offset on.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// Returns once what was written is on the disk.
+    /// Returns once all writes are durable.
     fn sync_data(&self) -> io::Result<()>;
 }
 
@@ -82,15 +81,14 @@ impl LogFile for File {
 /// Why a batch was not written.
 #[derive(Debug)]
 pub(super) enum WriteError {
-    /// There is no room on the disk. Nothing was synced, and the same batch may be written when there
-    /// is some.
+    /// The disk is full. Nothing was synced, so the batch can be retried.
     Full(io::Error),
-    /// The disk failed. What it has of the batch nobody knows: it is not to be written again.
+    /// The disk failed. The batch's state is unknown, so it must not be retried.
     Failed(io::Error),
 }
 
 impl WriteError {
-    /// Of what came before the sync.
+    /// Classifies an error that occurred before the fsync.
     fn before_sync(error: io::Error) -> Self {
         match is_full(&error) {
             true => Self::Full(error),
@@ -101,7 +99,7 @@ impl WriteError {
 
 struct Active {
     sequence: u64,
-    /// Reads what was written.
+    /// The segment's read handle.
     reader: Arc<SegmentReader>,
     file: Box<dyn LogFile>,
     /// Where the next frame goes.
@@ -114,7 +112,7 @@ struct Active {
 pub(super) struct SegmentFile {
     directory: PathBuf,
     segments: BTreeMap<u64, BTreeMap<GroupId, u64>>,
-    /// Segments whose purge is on the disk, and whose files are still there. The oldest is first.
+    /// Durably purged segments whose files still exist, oldest first.
     purged: VecDeque<u64>,
     hard_states: BTreeMap<GroupId, HardState>,
     batch: u64,
@@ -126,7 +124,7 @@ pub(super) struct SegmentFile {
 }
 
 impl SegmentFile {
-    /// Goes on behind what was recovered, whose segments and tail it takes.
+    /// Resumes after the recovered records, taking the segments and tail from `recovery`.
     pub(super) fn resume(directory: &Path, recovery: &mut Recovery) -> io::Result<Self> {
         let active = match recovery.tail.take() {
             Some((sequence, file, offset)) => {
@@ -150,7 +148,7 @@ impl SegmentFile {
         })
     }
 
-    /// An empty log whose only segment is this file. For tests of who waits for what.
+    /// An empty log with this file as its only segment, for tests of write ordering.
     #[cfg(test)]
     pub(super) fn on(file: Box<dyn LogFile>) -> Self {
         let (sequence, offset, end) = (1, SEGMENT_HEADER_BYTES, SEGMENT_BYTES);
@@ -173,17 +171,17 @@ impl SegmentFile {
         }
     }
 
-    /// Where the entries lie that are written.
+    /// The index of written entries.
     pub(super) fn index(&self) -> Arc<Mutex<EntryIndex>> {
         Arc::clone(&self.index)
     }
 
-    /// Bytes of the segment that is ready to be the next one.
+    /// Size of the spare segment.
     pub(super) const fn spare_bytes(&self) -> u64 {
         if self.spare.is_some() { SEGMENT_BYTES } else { 0 }
     }
 
-    /// Makes the next segment ready once half of this one is used.
+    /// Preallocates the next segment once the active one is half full.
     pub(super) fn prepare(&mut self) -> Result<(), WriteError> {
         let is_near = self.active.as_ref().is_some_and(|active| active.offset > active.end / 2);
         if is_near && self.spare.is_none() {
@@ -225,7 +223,7 @@ impl SegmentFile {
         active: &mut Active,
         records: &[LogRecord],
     ) -> Result<usize, WriteError> {
-        // Counted once it is synced: one that is written again is the same batch.
+        // The counter advances only after the fsync, so a retry keeps its batch number.
         let batch = self.batch + 1;
         let mut frames = Vec::with_capacity(records.iter().map(LogRecord::frame_bytes).sum());
         let mut offsets = Vec::with_capacity(records.len());
@@ -250,7 +248,7 @@ impl SegmentFile {
         Ok(frames.len())
     }
 
-    /// Starts a segment that has room for `bytes`, headed by every group's hard state.
+    /// Starts a segment with space for `bytes`, beginning with every group's hard state.
     fn rotate(&mut self, bytes: u64) -> Result<(), WriteError> {
         let sequence = self.segments.keys().next_back().map_or(1, |last| last + 1);
         let head: Vec<LogRecord> =
@@ -275,7 +273,7 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Gives up the oldest segments while all their entries are purged. The active one stays.
+    /// Retires the oldest fully purged segments, except the active one.
     fn retire_purged(&mut self) {
         let Some(active) = self.active.as_ref().map(|active| active.sequence) else { return };
         while let Some((&sequence, highest)) = self.segments.first_key_value() {
@@ -291,8 +289,8 @@ impl SegmentFile {
         }
     }
 
-    /// Removes the file of the oldest purged segment, and says whether there was one. That takes a disk
-    /// some milliseconds, and a purge may cover hundreds of them.
+    /// Deletes the oldest purged segment; false if there is none. Each deletion takes milliseconds,
+    /// and a purge may cover hundreds.
     pub(super) fn remove_one_purged(&mut self) -> io::Result<bool> {
         let Some(sequence) = self.purged.pop_front() else { return Ok(false) };
         let path = segment_path(&self.directory, sequence);

@@ -1,4 +1,4 @@
-//! Snapshots as consensus sees them, whatever keeps them.
+//! Storage-independent snapshot types for Raft.
 
 use std::fmt::Debug;
 use std::io;
@@ -15,14 +15,14 @@ use super::snapshot_store::VERSION;
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// A file can't be read or written.
-    #[error("access the snapshot {}", path.display())]
+    #[error("cannot access the snapshot {}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The file is not what was written.
+    /// The file is corrupt.
     #[error(
         "snapshot {} is damaged: remove this broker from the cluster and start it with an \
          empty data directory", path.display()
@@ -31,7 +31,7 @@ pub enum SnapshotError {
         /// The file.
         path: PathBuf,
     },
-    /// A later version has written it.
+    /// A newer version wrote the file.
     #[error("snapshot {} has version {version}, this broker reads up to {VERSION}: run a newer one", path.display())]
     Newer {
         /// The file.
@@ -41,42 +41,41 @@ pub enum SnapshotError {
     },
 }
 
-/// A snapshot that is being written, part by part. Dropped before it is finished, it never was.
+/// A snapshot being written. It is discarded if dropped before it is finished.
 pub trait NewSnapshot: io::Write + Send {
-    /// Makes what was written durable. It is not the group's snapshot yet. May block.
+    /// Syncs the snapshot without making it the current one. May block.
     ///
     /// # Errors
     /// The disk fails.
     fn finish(self: Box<Self>) -> Result<SnapshotContent, SnapshotError>;
 }
 
-/// Has a finished snapshot take the place of the one before.
+/// Replaces the previous snapshot with a finished one.
 pub trait Replace: Debug + Send + Sync {
-    /// Does it; on return it is durable. Once it is done, nothing more. May block.
+    /// Performs the replacement durably. Idempotent. May block.
     ///
     /// # Errors
-    /// The disk fails; one of the two is there.
+    /// The disk fails. Either the old or the new snapshot remains.
     fn replace(&self) -> Result<(), SnapshotError>;
 }
 
-/// The content of a whole snapshot. It can be read for as long as this is there, whatever takes its
-/// place meanwhile.
+/// A complete snapshot's content. It stays readable even after the snapshot is replaced.
 #[derive(Debug, Clone)]
 pub struct SnapshotContent {
     range: FileRange,
     pending: Option<Arc<dyn Replace>>,
-    /// What it needs of the segments, once they have completed it.
+    /// The referenced segments, once attached.
     pub segments: Arc<[Listed]>,
 }
 
 impl SnapshotContent {
-    /// Of a snapshot that is not the group's yet.
+    /// Wraps a snapshot that is not yet the current one.
     #[must_use]
     pub fn new(range: FileRange, pending: Arc<dyn Replace>) -> Self {
         Self { pending: Some(pending), ..Self::in_place(range) }
     }
 
-    /// Of the group's snapshot.
+    /// Wraps the current snapshot.
     #[must_use]
     pub fn in_place(range: FileRange) -> Self {
         Self { range, pending: None, segments: Arc::default() }
@@ -88,7 +87,7 @@ impl SnapshotContent {
         &self.range
     }
 
-    /// Makes it the group's snapshot, if it is not. May block.
+    /// Makes this the current snapshot, unless it already is. May block.
     ///
     /// # Errors
     /// As [`Replace::replace`].
@@ -97,10 +96,10 @@ impl SnapshotContent {
     }
 }
 
-/// A snapshot with what it covers.
+/// A snapshot with its metadata.
 #[derive(Debug, Clone)]
 pub struct SnapshotFile {
-    /// What it covers, in its owner's encoding.
+    /// The metadata, encoded by the group.
     pub meta: Bytes,
     /// The state.
     pub content: SnapshotContent,

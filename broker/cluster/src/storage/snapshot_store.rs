@@ -1,4 +1,4 @@
-//! Snapshots on disk: one whole file per group, replaced atomically, written and read in order. IO.
+//! Snapshot files: one per Raft group, replaced atomically and accessed sequentially. IO.
 //!
 //! File: `[8 magic][u16 version][u32 meta length][meta][content][u32 crc of all before it]`.
 
@@ -25,33 +25,32 @@ pub(super) const VERSION: u16 = 1;
 /// Bytes before the meta.
 const HEADER_BYTES: usize = 14;
 
-/// Bytes of a snapshot after which what is written is synced: the log, which syncs too, is not to
-/// wait for all of them at once.
+/// Bytes between fsyncs, so that a large flush does not stall the write-ahead log.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// Bytes gathered for one write, or read at once.
+/// Read and write buffer size.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// What the names of files end with that are not whole yet.
+/// File name suffix of incomplete snapshots.
 const UNFINISHED: &str = "unfinished";
 
 /// The snapshots of one directory.
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
     directory: PathBuf,
-    /// Files begun.
+    /// Number of files created.
     begun: Arc<AtomicU64>,
 }
 
 impl SnapshotStore {
-    /// The store in `directory`, which must exist. Removes what an earlier process left unfinished.
+    /// Opens the store in an existing `directory`, removing any unfinished snapshots.
     #[must_use]
     pub fn new(directory: &Path) -> Self {
         for file in fs::read_dir(directory).into_iter().flatten().flatten() {
             let path = file.path();
             let is_unfinished = path.extension().is_some_and(|end| end == UNFINISHED);
             if is_unfinished && let Err(error) = fs::remove_file(&path) {
-                tracing::warn!(%error, path = %path.display(), "unfinished snapshot is left behind");
+                tracing::warn!(%error, path = %path.display(), "cannot remove an unfinished snapshot");
             }
         }
         Self { directory: directory.to_owned(), begun: Arc::default() }
@@ -61,8 +60,8 @@ impl SnapshotStore {
         self.directory.join(format!("{}.snapshot", group.0))
     }
 
-    /// Begins a snapshot of the group: its content is to be written, then it is to be finished and
-    /// put in the place of the one before. Blocks.
+    /// Starts a snapshot. The caller writes it, finishes it, then replaces the previous one.
+    /// Blocks.
     ///
     /// # Errors
     /// `Io`.
@@ -94,7 +93,7 @@ impl SnapshotStore {
         Ok(writer)
     }
 
-    /// The group's snapshot; `None` when there has been none. Reads all of it. Blocks.
+    /// Reads the group's entire snapshot, if there is one. Blocks.
     ///
     /// Call it once, at the start. A replaced file is emptied when its content is dropped.
     ///
@@ -102,7 +101,8 @@ impl SnapshotStore {
     /// `Io`, `Damaged`, `Newer`.
     pub fn read(&self, group: GroupId) -> Result<Option<SnapshotFile>, SnapshotError> {
         let path = self.path(group);
-        // A killed process may have left its last rename unsynced, and segments are about to go.
+        // A killed process may have left its last rename unsynced, and segments are about to be
+        // deleted.
         let opened = OpenOptions::new().read(true).write(true).open(&path);
         match opened.and_then(|file| sync_parent(&path).map(|()| file)) {
             Ok(file) => check(file, path).map(Some),
@@ -172,7 +172,7 @@ impl NewSnapshot for SnapshotWriter {
     }
 }
 
-/// A file that is to take the place of another. Dropped before, it is removed.
+/// A file that will replace another. It is removed if dropped before then.
 #[derive(Debug)]
 struct Pending {
     path: PathBuf,
@@ -197,12 +197,12 @@ impl Drop for Pending {
             && let Err(error) = fs::remove_file(&self.unfinished)
         {
             let path = self.unfinished.display();
-            tracing::warn!(%error, %path, "unfinished snapshot is left behind");
+            tracing::warn!(%error, %path, "cannot remove an unfinished snapshot");
         }
     }
 }
 
-/// A snapshot's file for as long as messages are read from it, though another may have its place.
+/// Keeps a snapshot file open while messages are read from it, even after it is replaced.
 #[derive(Debug)]
 struct Readable {
     file: Option<File>,
@@ -218,27 +218,27 @@ impl ReadAt for Readable {
 
 impl Drop for Readable {
     fn drop(&mut self) {
-        // A disk may take its time to free the blocks, and this may be the cluster thread.
+        // Freeing blocks can be slow, and this may be the cluster thread.
         let (file, path) = (self.file.take(), std::mem::take(&mut self.path));
         let discard = move || file.map(|file| free_in_steps(&file, &path));
         let _ = std::thread::Builder::new().name("discard".to_owned()).spawn(discard);
     }
 }
 
-/// Shrinks a file that has lost its last name. Freeing all its blocks at once would hold up the log's
-/// syncs on a disk that discards them. After an error, closing the file frees the rest.
+/// Truncates an unlinked file gradually. Freeing all blocks at once would stall log fsyncs on a
+/// disk with discard enabled. After an error, closing the file frees the rest.
 fn free_in_steps(file: &File, path: &Path) -> io::Result<()> {
     let metadata = file.metadata()?;
     if metadata.nlink() > 0 || metadata.len() <= SYNC_BYTES {
         return Ok(());
     }
-    // A crash must not bring the name back.
+    // A crash must not undo the unlink.
     sync_parent(path)?;
     for steps_left in (1..metadata.len().div_ceil(SYNC_BYTES)).rev() {
         let began = Instant::now();
         file.set_len(steps_left * SYNC_BYTES)?;
         file.sync_all()?;
-        // The log has the disk for half of the time.
+        // Leave half of the disk time to the log.
         std::thread::sleep(began.elapsed());
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use super::DataDirectory;
 
-/// What a broker may write before it joins a cluster. None of it is replicated state.
+/// Entries that a broker may create before joining a cluster. None is replicated state.
 const LOCAL_ENTRIES: [&str; 9] = [
     "admin.sock",
     "claimed",

@@ -1,4 +1,4 @@
-//! Brings the chunks that readers wait for into memory, and keeps the latest there. IO.
+//! Loads and caches the stream chunks that readers are waiting for. IO.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -11,17 +11,17 @@ use openraft::{AsyncRuntime, Instant};
 
 use crate::Environment;
 
-/// Bytes of loaded chunks that stay in memory.
+/// Chunk cache size.
 const CACHED_BYTES_MAX: usize = 16 << 20;
 
-/// Bytes that are read in one go.
+/// Bytes loaded per batch.
 const LOAD_BYTES: usize = 1 << 20;
 
-/// A chunk stays this long at least, so that its reader gets a turn. That limits all readers of a broker
-/// to 800 MiB a second.
+/// Minimum time in the cache, so that a chunk's reader can run. This limits a broker's readers to
+/// 800 MiB/s in total.
 const STAY_MIN: Duration = Duration::from_millis(20);
 
-/// The memory is given back after this time without a load.
+/// Idle time after which the cache is freed.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Runs for as long as the broker does.

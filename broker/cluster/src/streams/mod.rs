@@ -1,5 +1,4 @@
-//! Streams for threads with a runtime: it reads this node's copy of the state, and proposes changes.
-//! IO. See ADR 23.
+//! Async access to streams: reads the local replica and proposes changes. IO. See ADR 23.
 
 pub(crate) mod loader;
 
@@ -27,14 +26,14 @@ impl<E: Environment> Streams<E> {
         Self { state: meta.state(), meta, clock }
     }
 
-    /// This broker's copy.
+    /// The local replica.
     #[must_use]
     pub fn store(&self) -> &StreamStore {
         self.state.streams()
     }
 
-    /// Replaces the set of streams by that of the records with this serial, unless a newer one is in
-    /// force. It writes nothing if nothing differs. After a change, all brokers store by the new set.
+    /// Replaces the set of streams with that of policy `serial`, unless a newer one is active.
+    /// Writes nothing if it is unchanged. After a change, all brokers use the new set.
     ///
     /// # Errors
     /// `TooOld`, `Unavailable`, `TooLarge`.
@@ -79,13 +78,13 @@ impl<E: Environment> Streams<E> {
         })
     }
 
-    /// What a stream has at an offset; never `Loading`. A damaged chunk may wait long for a peer.
+    /// Reads at an offset; never returns `Loading`. Repairing a corrupt chunk may take long.
     pub async fn read(&self, name: &str, offset: u64) -> Read {
         self.read_unless(name, offset, |read| matches!(read, Read::Loading)).await
     }
 
-    /// As [`Self::read`], and waits at the end for the next message. `Gone` also means that another
-    /// stream has taken the name meanwhile.
+    /// Like [`Self::read`], but waits for the next message at the end. Also returns `Gone` if the
+    /// stream was recreated.
     pub async fn follow(&self, name: &str, offset: u64) -> Read {
         self.read_unless(name, offset, |read| matches!(read, Read::Loading | Read::End)).await
     }

@@ -1,5 +1,5 @@
-//! How many connections the process has, in all, of each address and of each user, and who is to be
-//! told that there are too many, there or on a listener. Touched when a client comes and goes, never by its messages.
+//! Connection admission control: limits in total and per listener, address and user. It runs on
+//! connect and disconnect, never per message.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -13,23 +13,23 @@ use broker_core::types::ClientId;
 
 use broker_process::sync::lock;
 
-/// Connections that are let in only to be told why they can't stay; who comes beyond them is
-/// closed at once. Bounds what a flood of refused clients costs.
+/// Maximum connections kept open only to send a rejecting CONNACK. Further ones are closed
+/// immediately, which bounds the cost of a flood.
 const TOLD_MAX: u64 = 256;
 
-/// Clients whose coming in waits for the broker at one time: for a thread, a password, the cluster's
-/// word. Enough to keep every core and every write to the disk busy; few enough that whoever is in
-/// does not wait behind them, and that costly passwords all find room.
+/// Maximum connecting clients that wait for a thread, a password check or the cluster. High enough
+/// to saturate the cores and the disk; low enough not to delay connected clients or overflow the
+/// password queue.
 const COMING_IN_MAX: u64 = 256;
 
-/// Most connections.
+/// Connection limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AdmissionLimits {
-    /// In all.
+    /// In total.
     pub connections: u64,
-    /// Of one address.
+    /// Per IP address.
     pub per_address: u32,
-    /// Of one user who has no quota of their own.
+    /// Per user, unless the user has a quota.
     pub per_user: u32,
 }
 
@@ -39,7 +39,7 @@ impl AdmissionLimits {
         Self { connections: u64::MAX, per_address: u32::MAX, per_user: u32::MAX };
 }
 
-/// Who is refused for which limit.
+/// Rejection counts by limit.
 #[derive(Debug, Default)]
 struct Refused {
     connections: AtomicU64,
@@ -49,20 +49,20 @@ struct Refused {
     memory: AtomicU64,
 }
 
-/// A reading of what [`Admission`] has refused.
+/// A snapshot of the [`Admission`] counters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AdmissionReading {
-    /// Connections now, but for those that are refused.
+    /// Open connections, excluding rejected ones.
     pub open: u64,
-    /// There were as many connections as there may be.
+    /// Rejections by the total limit.
     pub connections: u64,
-    /// There were as many on the client's listener.
+    /// Rejections by a listener's limit.
     pub per_listener: u64,
-    /// There were as many of the client's address.
+    /// Rejections by the per-address limit.
     pub per_address: u64,
-    /// There were as many of the client's user.
+    /// Rejections by the per-user limit.
     pub per_user: u64,
-    /// Memory was scarce.
+    /// Rejections under memory pressure.
     pub memory: u64,
 }
 
@@ -76,7 +76,7 @@ impl Drop for Hold {
     }
 }
 
-/// The connections of this process, by what limits them.
+/// Counts this process's connections against their limits.
 #[derive(Debug)]
 pub struct Admission {
     limits: AdmissionLimits,
@@ -86,14 +86,13 @@ pub struct Admission {
     is_held: AtomicBool,
     pressure: AtomicU8,
     addresses: Mutex<HashMap<IpAddr, u32>>,
-    /// Client Identifiers of each user, with how many connections hold them: one that is taken
-    /// over counts once.
+    /// Connection counts by user and client ID. A client ID counts once during a takeover.
     users: Mutex<HashMap<Arc<str>, HashMap<ClientId, u32>>>,
     refused: Refused,
 }
 
 impl Admission {
-    /// Nobody is there yet.
+    /// Starts with no connections.
     #[must_use]
     pub fn new(limits: AdmissionLimits) -> Arc<Self> {
         Arc::new(Self {
@@ -109,12 +108,12 @@ impl Admission {
         })
     }
 
-    /// The limits in force.
+    /// The active limits.
     pub const fn limits(&self) -> &AdmissionLimits {
         &self.limits
     }
 
-    /// What was refused so far.
+    /// Reads the counters.
     #[must_use]
     pub fn read(&self) -> AdmissionReading {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -128,29 +127,27 @@ impl Admission {
         }
     }
 
-    /// From now on nobody new comes in, or again everybody.
+    /// Sets the memory pressure, which decides whether new clients are rejected.
     pub fn set_pressure(&self, pressure: Pressure) {
         self.pressure.store(u8::from(pressure == Pressure::Refuse), Ordering::Relaxed);
     }
 
-    /// New clients wait until the guard is dropped, because the rules about them are changing.
+    /// Pauses new clients until the guard is dropped, while the rules for them change.
     pub fn hold(self: &Arc<Self>) -> Hold {
         self.is_held.store(true, Ordering::Relaxed);
         Hold(Arc::clone(self))
     }
 
-    /// Whether the broker is to accept nobody for a moment: new clients are held, or as many wait for it
-    /// already as it takes in at a time, beside `others` that are counted elsewhere. A client that dawdles
-    /// is none of them.
+    /// Whether to pause accepting: new clients are held, or too many are waiting for the broker,
+    /// including `others` counted elsewhere. Slow clients do not count.
     #[must_use]
     pub fn is_busy(&self, others: u64) -> bool {
         self.is_held.load(Ordering::Relaxed)
             || self.coming_in.load(Ordering::Relaxed) + others >= COMING_IN_MAX
     }
 
-    /// A client is there, from this address if it is known, on a listener that has as many
-    /// connections as it may or not. `None`: it is to be closed at once, as many are being told
-    /// already why they can't stay.
+    /// Registers a new connection, with its address, if known, and whether its listener is full.
+    /// `None` means close it immediately, because too many rejections are pending.
     #[must_use]
     pub fn enter(
         self: &Arc<Self>,
@@ -204,37 +201,37 @@ impl Admission {
     }
 }
 
-/// A connection among those that [`Admission`] counts; given back when dropped.
+/// A connection counted by [`Admission`]. Released on drop.
 #[derive(Debug)]
 pub struct ConnectionPermit {
     admission: Arc<Admission>,
-    /// Whether it is one of all connections: who is refused is not.
+    /// Whether it counts towards the total. Rejected connections do not.
     is_counted: bool,
     refusal: Option<ReasonCode>,
-    /// Whether its client has come in: who proves again to be somebody stays.
+    /// Whether the client was admitted. Re-authentication does not evict it.
     is_in: Cell<bool>,
-    /// Whether the next step of its coming in is the broker's.
+    /// Whether connection setup is waiting for the broker.
     waits: Cell<bool>,
-    /// What it is counted under; most connections have none of it.
+    /// Boxed, because most connections have none of these keys.
     counted: RefCell<Option<Box<Counted>>>,
 }
 
-/// What a connection is counted under.
+/// The keys under which a connection is counted.
 #[derive(Debug, Default)]
 struct Counted {
-    /// As the proxy in front said.
+    /// The client address reported by a proxy.
     proxied: Option<SocketAddr>,
     address: Option<IpAddr>,
     user: Option<(Arc<str>, ClientId)>,
 }
 
 impl ConnectionPermit {
-    /// What it is counted by.
+    /// The admission controller that issued this permit.
     pub const fn admission(&self) -> &Arc<Admission> {
         &self.admission
     }
 
-    /// The place of one login on this HTTP connection. It counts only among its user's connections.
+    /// A permit for one login on this HTTP connection. Only the per-user limit counts it.
     #[must_use]
     pub fn for_login(&self, address: Option<SocketAddr>) -> Self {
         Self {
@@ -250,20 +247,20 @@ impl ConnectionPermit {
         }
     }
 
-    /// What its CONNECT is to be refused with.
+    /// The reason code with which to reject the CONNECT, if any.
     #[must_use]
     pub const fn refusal(&self) -> Option<ReasonCode> {
         self.refusal
     }
 
-    /// The next step of its coming in is the broker's.
+    /// Marks connection setup as waiting for the broker.
     pub fn waits_for_broker(&self) {
         if !self.waits.replace(true) {
             self.admission.coming_in.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// The next step is the client's, or it is in.
+    /// Marks connection setup as waiting for the client, or as complete.
     #[inline]
     pub fn waits_for_client(&self) {
         if self.waits.get() {
@@ -296,19 +293,19 @@ impl ConnectionPermit {
         }
     }
 
-    /// A proxy's header is read: it is of this address.
+    /// Records the client address from a PROXY protocol header.
     pub fn is_of_proxy(&mut self, client: SocketAddr) {
         self.counted.get_mut().get_or_insert_default().proxied = Some(client);
         self.came_from(client.ip());
     }
 
-    /// Where it is from, if a proxy has said so.
+    /// The client address reported by a proxy, if any.
     #[must_use]
     pub fn proxied(&self) -> Option<SocketAddr> {
         self.counted.borrow().as_ref().and_then(|counted| counted.proxied)
     }
 
-    /// It is of this address, as the system says or a proxy.
+    /// Counts the connection under its socket address or proxied address.
     pub fn came_from(&mut self, address: IpAddr) {
         let admission = Arc::clone(&self.admission);
         let max = admission.limits.per_address;
@@ -316,7 +313,7 @@ impl ConnectionPermit {
         if max == u32::MAX || is_counted || self.refusal.is_some() {
             return;
         }
-        // An IPv4 client of a socket for both is the same client.
+        // Treat an IPv4-mapped address on a dual-stack socket as IPv4.
         let address = address.to_canonical();
         let mut addresses = lock(&admission.addresses);
         let count = addresses.entry(address).or_default();
@@ -328,9 +325,8 @@ impl ConnectionPermit {
         self.counted.get_mut().get_or_insert_default().address = Some(address);
     }
 
-    /// Its client has proved to be this user, whose own quota may be given. Whether the user may
-    /// have one connection more; one with a Client Identifier that another connection of the user
-    /// holds takes that over, and is no more.
+    /// Counts the connection for its authenticated user, and returns whether it is within `quota`
+    /// or the default limit. A takeover of the user's own client ID is not an extra connection.
     pub fn log_in(&self, username: &Arc<str>, client_id: &ClientId, quota: Option<u32>) -> bool {
         let max = quota.unwrap_or(u32::MAX).min(self.admission.limits.per_user);
         if self.is_in.get() || max == u32::MAX {

@@ -1,11 +1,10 @@
-//! The process's clock: Unix milliseconds that never go back.
+//! A monotonic process clock in Unix milliseconds.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use broker_core::types::Millis;
 
-/// Unix time at the start, carried on by the monotonic clock: a step of the system's clock moves
-/// no timer.
+/// Unix time at startup plus monotonic time, so that system clock steps do not affect timers.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     started: Instant,
@@ -29,7 +28,7 @@ impl Clock {
         self.at(Instant::now())
     }
 
-    /// What [`Clock::now`] gave at `instant`; its first time for an instant before that.
+    /// The value of [`Clock::now`] at `instant`, clamped to the start time.
     #[must_use]
     pub fn at(&self, instant: Instant) -> Millis {
         let elapsed = instant.saturating_duration_since(self.started).as_millis();

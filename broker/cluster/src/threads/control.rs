@@ -10,21 +10,21 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::WorkerHandle;
 
-/// Most messages that wait. The sender of one more is told that the broker is busy.
+/// Maximum queued messages. Further senders are told that the broker is busy.
 const QUEUE_MESSAGES_MAX: usize = 16_384;
-/// Most bytes that wait, with the same rule.
+/// Maximum queued bytes, enforced in the same way.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 
 /// Connections, each with its user and its address. A Unix socket has no address.
 pub type UserAddresses = Vec<(String, Option<IpAddr>)>;
 
-/// From the control thread to a worker. Users have the names that sessions store; the empty name
-/// stands for clients without one.
+/// An instruction from the control thread to a worker. Usernames are as stored in sessions; an
+/// empty one means anonymous clients.
 #[derive(Debug)]
 pub enum ControlOrder {
-    /// Defers a kick of this connection until the next answer.
+    /// Defers a kick of this connection until the next response.
     Spare(ConnectionId),
-    /// Publishes an answer.
+    /// Publishes a response.
     Answer {
         /// The response topic.
         topic: String,
@@ -66,7 +66,7 @@ impl ControlQueue {
         (Self { requests, bytes: Arc::new(Semaphore::new(QUEUE_BYTES_MAX)) }, receiver)
     }
 
-    /// Queues the message; `false` if there is no room.
+    /// Queues the message; `false` if the queue is full.
     pub fn offer(
         &self,
         worker: &WorkerHandle,

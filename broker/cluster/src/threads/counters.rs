@@ -1,4 +1,4 @@
-//! Numbers that workers and listeners publish and `/metrics` and the status report read.
+//! Worker and listener counters for `/metrics` and the status report.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,10 +7,10 @@ use broker_core::engine::Counters;
 
 use broker_process::sync::lock;
 
-/// What one worker publishes.
+/// One worker's counters.
 #[derive(Debug, Default)]
 pub struct WorkerCounters {
-    /// Copy of the engine's counters, taken at the end of each pass.
+    /// Copy of the engine's counters, taken after each event-loop iteration.
     engine: Mutex<Counters>,
     /// Sockets that the worker holds now, handshakes included.
     sockets: AtomicU64,
@@ -29,7 +29,7 @@ pub struct WorkerCounters {
     handshakes_waiting: AtomicU64,
 }
 
-/// A reading of [`WorkerCounters`].
+/// A snapshot of [`WorkerCounters`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WorkerReading {
     /// The engine's own counters.
@@ -40,25 +40,25 @@ pub struct WorkerReading {
     pub tls_handshakes: u64,
     /// TLS handshakes that failed or took too long.
     pub tls_handshakes_failed: u64,
-    /// TLS handshakes whose client left while it waited for the broker, or found no room to wait.
+    /// TLS handshakes abandoned by a queued client, or dropped because the queue was full.
     pub tls_handshakes_abandoned: u64,
-    /// Of the successful ones, those that resumed an earlier TLS session.
+    /// Successful handshakes that resumed a TLS session.
     pub tls_resumptions: u64,
-    /// Handshakes, of whatever layer, that took longer than the connect timeout.
+    /// Handshakes at any layer that exceeded the connect timeout.
     pub handshakes_timed_out: u64,
-    /// WebSocket handshakes refused for the page that they came from.
+    /// WebSocket handshakes rejected because of their origin.
     pub origins_refused: u64,
     /// Passwords verified in full.
     pub passwords_verified: u64,
-    /// Passwords known from an earlier success.
+    /// Passwords verified from the cache.
     pub passwords_remembered: u64,
-    /// Clients that proved their password by SCRAM, those included that were in already.
+    /// Successful SCRAM exchanges, including re-authentications.
     pub exchanges_verified: u64,
-    /// Clients refused for what they presented.
+    /// Clients rejected because of their credentials.
     pub authentications_refused: u64,
     /// Clients refused because too many passwords waited for verification.
     pub authentications_shed: u64,
-    /// Batches for other workers and nodes that wait for room in a queue now.
+    /// Batches for other workers and nodes that are waiting for queue space.
     pub forwards_waiting: u64,
 }
 
@@ -68,7 +68,7 @@ impl WorkerCounters {
         *lock(&self.engine) = *counters;
     }
 
-    /// Reads everything; the parts may be of slightly different moments.
+    /// Reads all counters, not atomically.
     #[must_use]
     pub fn read(&self) -> WorkerReading {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -90,20 +90,19 @@ impl WorkerCounters {
         }
     }
 
-    /// Sockets held now: what the acceptors balance by.
+    /// Open sockets, which the acceptors use for load balancing.
     #[must_use]
     pub fn sockets(&self) -> u64 {
         self.sockets.load(Ordering::Relaxed)
     }
 
-    /// TLS handshakes whose next step waits for the worker's thread now; of the new ones of one
-    /// address only a few count.
+    /// TLS handshakes waiting for the worker thread. Only a few new ones count per address.
     #[must_use]
     pub fn handshakes_waiting(&self) -> u64 {
         self.handshakes_waiting.load(Ordering::Relaxed)
     }
 
-    /// Notes how many handshakes wait for their turn.
+    /// Sets the number of queued handshakes.
     pub fn set_handshakes_waiting(&self, count: usize) {
         self.handshakes_waiting.store(count as u64, Ordering::Relaxed);
     }
@@ -113,7 +112,7 @@ impl WorkerCounters {
         self.sockets.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the end of a socket.
+    /// Counts a closed socket.
     pub fn socket_closed(&self) {
         self.sockets.fetch_sub(1, Ordering::Relaxed);
     }
@@ -129,7 +128,7 @@ impl WorkerCounters {
         self.tls_handshakes_failed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a handshake that its client left.
+    /// Counts a handshake abandoned by its client.
     pub fn handshake_abandoned(&self) {
         self.tls_handshakes_abandoned.fetch_add(1, Ordering::Relaxed);
     }
@@ -164,40 +163,38 @@ impl WorkerCounters {
         self.authentications_refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a login that found no room.
+    /// Counts a login rejected because the queue was full.
     pub fn authentication_shed(&self) {
         self.authentications_shed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Notes how many batches wait for other threads.
+    /// Sets the number of batches waiting for other threads.
     pub fn set_forwards_waiting(&self, batches: usize) {
         self.forwards_waiting.store(batches as u64, Ordering::Relaxed);
     }
 }
 
-/// What one listener publishes.
+/// One listener's counters.
 #[derive(Debug, Default)]
 pub struct ListenerCounters {
     connections: AtomicU64,
     accepted: AtomicU64,
     refused: AtomicU64,
     paused: AtomicU64,
-    /// Its sockets that refuse clients now. It has one socket for each address.
+    /// Sockets that are not listening. A listener has one socket per address.
     sockets_shut: AtomicU64,
 }
 
-/// A reading of [`ListenerCounters`].
+/// A snapshot of [`ListenerCounters`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ListenerReading {
     /// Open now.
     pub connections: u64,
-    /// Accepted since the start, but for those that are refused.
+    /// Accepted since startup, excluding rejected connections.
     pub accepted: u64,
-    /// Told by CONNACK that they can't stay, or closed at once: a limit was reached, memory was
-    /// scarce, or a worker's queue was full.
+    /// Rejected by CONNACK or closed, because of a limit, memory pressure or a full worker queue.
     pub refused: u64,
-    /// Times that accepting waited: for the connection rate, or because as many clients were coming
-    /// in as the broker takes in at a time.
+    /// Times that accepting paused, for the connection rate limit or too many connecting clients.
     pub paused: u64,
 }
 
@@ -224,12 +221,12 @@ impl ListenerCounters {
         self.accepted.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the end of a connection.
+    /// Counts a closed connection.
     pub fn connection_closed(&self) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Counts a connection that a limit kept out.
+    /// Counts a connection rejected by a limit.
     pub fn connection_refused(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }

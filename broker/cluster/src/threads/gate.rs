@@ -1,24 +1,25 @@
-//! Whether clients may come in: set by the hub, watched by the listeners and the admin API.
+//! The readiness gate for accepting clients: set by the hub, watched by listeners and the admin
+//! API.
 
 use tokio::sync::watch;
 
-/// Whether clients may come in, and if not, why.
+/// Whether the broker accepts clients, and if not, why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GateState {
-    /// The node serves: member of a cluster with a known leader, its policy applied.
+    /// Ready: the node is a member, knows a leader and has applied the policy.
     Open,
-    /// It does not, for this reason, written for people. Listeners are closed.
+    /// Not ready. Listeners are closed.
     Closed {
-        /// For `/readyz` and the log.
+        /// The human-readable reason, for `/readyz` and the log.
         reason: String,
     },
 }
 
-/// The side that decides.
+/// The writing half of the readiness gate.
 #[derive(Debug)]
 pub struct GateHandle(watch::Sender<GateState>);
 
-/// The side that obeys.
+/// The reading half of the readiness gate.
 #[derive(Debug, Clone)]
 pub struct Gate(watch::Receiver<GateState>);
 
@@ -30,7 +31,7 @@ impl GateHandle {
         (Self(sender), Gate(receiver))
     }
 
-    /// Sets the state; wakes who waits only when it differs.
+    /// Sets the state, waking waiters only if it changes.
     pub fn set(&self, state: GateState) {
         self.0.send_if_modified(|current| {
             let differs = *current != state;
@@ -49,14 +50,14 @@ impl Gate {
         self.0.borrow().clone()
     }
 
-    /// Whether clients may come in now.
+    /// Whether the broker currently accepts clients.
     #[must_use]
     pub fn is_open(&self) -> bool {
         matches!(*self.0.borrow(), GateState::Open)
     }
 
-    /// Waits until the gate is open (`true`) or closed (`false`). Cancel-safe. Never returns once
-    /// the side that decides is gone and the state is another.
+    /// Waits until the gate is open (`true`) or closed (`false`). Cancel-safe. Never returns if the
+    /// writer is dropped in the other state.
     pub async fn wait_for(&mut self, open: bool) {
         let is_wanted = |state: &GateState| matches!(state, GateState::Open) == open;
         if self.0.wait_for(is_wanted).await.map(drop).is_err() {

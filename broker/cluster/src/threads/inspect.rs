@@ -1,4 +1,4 @@
-//! The admin API's questions to a worker. Each takes a short, bounded time.
+//! Admin API queries that run on a worker. Each takes a short, bounded time.
 
 use broker_admin_api::ClientDetail;
 use broker_core::engine::{Engine, Inspector};
@@ -7,7 +7,7 @@ use broker_core::types::Millis;
 /// The certificate of a connected client.
 #[derive(Debug)]
 pub struct ShownCertificate {
-    /// The connection's place in its worker.
+    /// The connection's slot in its worker.
     pub slot: usize,
     /// The client.
     pub client_id: broker_core::types::ClientId,
@@ -32,7 +32,7 @@ pub type CertificateBatch = (Vec<ShownCertificate>, Option<usize>);
 
 type Task = dyn FnOnce(&mut Engine, Millis, &dyn WorkerView) + Send;
 
-/// One short step on a worker's engine. It gets the time, and sends its own answer.
+/// A short task on a worker's engine. It receives the time and sends its own response.
 pub struct EngineTask(pub Box<Task>);
 
 impl std::fmt::Debug for EngineTask {

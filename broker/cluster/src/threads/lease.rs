@@ -1,13 +1,13 @@
-//! How long a worker may take clients' packets without a word from the hub.
+//! The lease, renewed by the hub, under which a worker processes client packets.
 //!
-//! After a freeze of the process all threads wake at once. A worker would act on old rights before the
-//! hub has noticed, so it looks at the time itself.
+//! After a process freeze, all threads resume together. A worker checks the lease itself, so that
+//! it does not use a stale access policy before the hub notices.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_core::types::Millis;
 
-/// Set by the hub and read by a worker. It starts without an end.
+/// Set by the hub and read by a worker. Initially it never expires.
 #[derive(Debug)]
 pub struct Lease(AtomicU64);
 

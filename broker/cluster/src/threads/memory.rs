@@ -1,10 +1,10 @@
-//! Numbers of the memory budget, and of the data directory, that `/metrics` reads.
+//! Memory budget and data directory gauges for `/metrics`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use broker_core::memory_budget::Pressure;
 
-/// What the watch over memory publishes.
+/// The memory monitor's gauges.
 #[derive(Debug, Default)]
 pub struct MemoryCounters {
     budget: AtomicU64,
@@ -15,20 +15,20 @@ pub struct MemoryCounters {
     damaged_set_aside: AtomicU64,
 }
 
-/// A reading of [`MemoryCounters`].
+/// A snapshot of [`MemoryCounters`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MemoryReading {
-    /// What the process may use, in bytes; 0 where that is not known.
+    /// The memory budget in bytes; 0 if unknown.
     pub budget: u64,
-    /// What it uses, in bytes.
+    /// Resident memory in bytes.
     pub resident: u64,
-    /// How scarce memory is: 0, 1 or 2.
+    /// Memory pressure level: 0, 1 or 2.
     pub pressure: u64,
-    /// How often that has changed.
+    /// Number of pressure level changes.
     pub changes: u64,
-    /// Files, sockets included, that the process may have open; 0 where there is no limit.
+    /// The limit on open files, including sockets; 0 if unlimited.
     pub open_files: u64,
-    /// Folders in the data directory with what was damaged and set aside.
+    /// Quarantine directories with corrupt data in the data directory.
     pub damaged_set_aside: u64,
 }
 
@@ -47,28 +47,28 @@ impl MemoryCounters {
         }
     }
 
-    /// Notes what the process may use.
+    /// Sets the memory budget.
     pub fn set_budget(&self, bytes: u64) {
         self.budget.store(bytes, Ordering::Relaxed);
     }
 
-    /// Notes what the process uses.
+    /// Sets the resident memory size.
     pub fn set_resident(&self, bytes: u64) {
         self.resident.store(bytes, Ordering::Relaxed);
     }
 
-    /// Notes how scarce memory is.
+    /// Sets the memory pressure level.
     pub fn set_pressure(&self, pressure: Pressure) {
         self.pressure.store(pressure as u64, Ordering::Relaxed);
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Notes how many damaged folders are set aside.
+    /// Sets the number of quarantine directories.
     pub fn set_damaged_set_aside(&self, folders: u64) {
         self.damaged_set_aside.store(folders, Ordering::Relaxed);
     }
 
-    /// Notes the system's limit of open files.
+    /// Sets the open file limit.
     pub fn set_open_files(&self, files: u64) {
         self.open_files.store(files, Ordering::Relaxed);
     }

@@ -1,18 +1,18 @@
 //! Messages between the workers and the hub.
 //!
-//! Two kinds of queue, both bounded. Who meets a full one does this:
+//! Both kinds of queue are bounded:
 //!
 //! | queue | sender | when it is full |
 //! |---|---|---|
-//! | [`ToHub`], one for all workers | worker | the message waits in the worker's outbox, in order; while the outbox is not empty the worker reads no socket, so clients feel it and nothing is lost |
-//! | [`ToWorker`], one per worker | hub | control: `send().await`. [`ToWorker::Deliver`]: `try_send` when it is droppable (QoS 0), counted when dropped; else awaited |
-//! | [`ToWorker`], one per worker | another worker | [`ToWorker::DeliverLocal`] waits in the sender's outbox, which stops the sender's reads. A worker always goes on taking from its own queue, so two full queues never wait for each other |
-//! | [`ToWorker`], one per worker | acceptor | `try_send` of [`ToWorker::Accept`]; the socket is closed, and counted |
-//! | [`ToWorker`], one per worker | watch over memory | `send().await` of [`ToWorker::Pressure`] that changes; `try_send` of one that repeats, which the next one makes good |
-//! | [`ToWorker`], one per worker | admin API | `send().await` of [`ToWorker::Inspect`], one at a time for each request |
+//! | [`ToHub`], shared by all workers | worker | the message waits in the worker's outbox, in order. The worker reads no sockets until the outbox is empty, so clients get backpressure and nothing is lost |
+//! | [`ToWorker`], one per worker | hub | control: `send().await`. [`ToWorker::Deliver`]: `try_send` for QoS 0, counting drops; otherwise awaited |
+//! | [`ToWorker`], one per worker | another worker | [`ToWorker::DeliverLocal`] waits in the sender's outbox, which pauses its reads. A worker always drains its own queue, so two full queues cannot deadlock |
+//! | [`ToWorker`], one per worker | acceptor | `try_send` of [`ToWorker::Accept`]; the socket is closed and counted |
+//! | [`ToWorker`], one per worker | memory monitor | `send().await` for a changed [`ToWorker::Pressure`]; `try_send` for a periodic repeat |
+//! | [`ToWorker`], one per worker | admin API | `send().await` of [`ToWorker::Inspect`], one at a time per request |
 //!
-//! Messages of one sender to one receiver keep their order. All are values: nothing is shared but
-//! counters, policies and payloads behind reference counts.
+//! Messages are ordered per sender and receiver. Only reference-counted counters, policies and
+//! payloads are shared.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub const HUB_QUEUE_MESSAGES_MAX: usize = 8_192;
 /// Bound of the queue to one worker.
 pub const WORKER_QUEUE_MESSAGES_MAX: usize = 4_096;
 
-/// Most workers of one broker: half of the forward destinations, the others are for peer nodes.
+/// Maximum workers per broker: half of the forwarding destinations. Peers use the rest.
 pub const WORKERS_MAX: usize = Destination::COUNT / 2;
 
 /// A worker of this broker: 0 to `WORKERS_MAX - 1`.
@@ -52,15 +52,14 @@ pub const WORKERS_MAX: usize = Destination::COUNT / 2;
 pub struct WorkerId(pub u8);
 
 impl WorkerId {
-    /// The forward destination that stands for this worker in the engines of the others. Peer
-    /// nodes get the numbers from [`WORKERS_MAX`] up, assigned by the hub, the same in every
-    /// worker.
+    /// This worker's forwarding destination in other engines. The hub numbers peer nodes from
+    /// [`WORKERS_MAX`] up, identically for all workers.
     #[must_use]
     pub fn destination(self) -> Destination {
         Destination::new(self.0).expect("invariant: a worker's number is below WORKERS_MAX")
     }
 
-    /// The worker that a destination stands for; `None` when it is a peer node.
+    /// The worker for a destination; `None` for a peer node.
     #[must_use]
     pub fn from_destination(destination: Destination) -> Option<Self> {
         (usize::from(destination.get()) < WORKERS_MAX).then_some(Self(destination.get()))
@@ -73,7 +72,7 @@ impl std::fmt::Display for WorkerId {
     }
 }
 
-/// Numbers the hub's interest updates: the worker returns it when the update is applied.
+/// Identifies an interest update. The worker returns it once the update is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InterestUpdateId(pub u64);
 
@@ -82,74 +81,74 @@ pub struct InterestUpdateId(pub u64);
 pub enum ToHub {
     /// Answers [`ToWorker::Echo`]. The hub drops the senders.
     Echo(Vec<oneshot::Sender<()>>),
-    /// A connection wants a Client Identifier; answered by [`ToWorker::Claimed`].
+    /// Claims a client ID for a connection; answered by [`ToWorker::Claimed`].
     Claim {
-        /// Who asks.
+        /// The requesting worker.
         worker: WorkerId,
-        /// For which connection.
+        /// The connection.
         connection: ConnectionId,
-        /// What it claims.
+        /// The claimed client ID.
         client_id: ClientId,
         /// Whether an earlier session is to be discarded.
         clean_start: bool,
-        /// How many identifiers the broker may hold, this one included; `None` is unlimited.
+        /// Maximum client IDs on this broker, including this one; `None` is unlimited.
         claims_max: Option<u32>,
     },
-    /// The connection has gone that a [`ToHub::Claim`] was for; it is answered all the same.
+    /// Cancels a [`ToHub::Claim`] whose connection has closed. The claim is still answered.
     Withdraw {
-        /// Who asked.
+        /// The requesting worker.
         worker: WorkerId,
-        /// For which connection.
+        /// The connection.
         connection: ConnectionId,
-        /// What it claimed.
+        /// The claimed client ID.
         client_id: ClientId,
     },
-    /// The session of this claim is gone from the worker.
+    /// Releases a claim whose session has left the worker.
     Release {
-        /// Who held it.
+        /// The owning worker.
         worker: WorkerId,
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The claim that was held; ignored when a newer one exists.
         claim: Claim,
     },
-    /// A session that came to the worker by a claim is heard everywhere: what came meanwhile to where
-    /// it was is wanted; answered by [`ToWorker::RestFetched`].
+    /// Requests a moved session's backlog from its previous owner, once its subscriptions are
+    /// confirmed everywhere; answered by [`ToWorker::RestFetched`].
     FetchRest {
-        /// Who asks.
+        /// The requesting worker.
         worker: WorkerId,
         /// The claim.
         claim: Claim,
     },
-    /// The answer to [`ToWorker::GiveRest`].
+    /// The response to [`ToWorker::GiveRest`].
     Rest {
-        /// The claim that the session was taken under.
+        /// The claim that took the session over.
         claim: Claim,
-        /// What came to the worker since.
+        /// Messages that reached the worker after the handover.
         messages: Vec<RestMessage>,
     },
     /// The worker's own filters have changed; answered by [`ToWorker::InterestConfirmed`] once
     /// every other live worker and peer has them.
     Interest {
-        /// Whose filters.
+        /// The worker whose filters changed.
         worker: WorkerId,
-        /// Without gaps per worker.
+        /// Consecutive per worker.
         seq: InterestSeq,
-        /// What changed, in order.
+        /// The changes, in order.
         changes: Vec<InterestChange>,
     },
     /// A [`ToWorker::InterestUpdate`] is in the worker's routing table.
     InterestApplied {
-        /// Whose table.
+        /// The worker that applied it.
         worker: WorkerId,
-        /// Which update.
+        /// The applied update.
         update: InterestUpdateId,
     },
-    /// To be committed by the meta group; answered by [`ToWorker::Committed`].
+    /// Proposes a retained message change to Raft; answered by [`ToWorker::Committed`].
     Propose {
-        /// Who asks.
+        /// The requesting worker.
         worker: WorkerId,
-        /// Names it in the answer.
+        /// Correlates the response.
         proposal: ProposalId,
         /// The change.
         change: Box<RetainedChange>,
@@ -157,25 +156,25 @@ pub enum ToHub {
     /// Operations on durable sessions, to be committed; answered by
     /// [`ToWorker::SessionsCommitted`].
     ProposeSessions {
-        /// Who asks.
+        /// The requesting worker.
         worker: WorkerId,
-        /// Names them in the answer.
+        /// Correlates the response.
         proposal: ProposalId,
         /// In the encoding of `broker_core::state`.
         operations: Bytes,
-        /// How far they must have come before the answer.
+        /// The replication stage to await before responding.
         reach: Reach,
     },
     /// Messages for a peer node, in the format of `broker_core::forward`.
     Forward {
-        /// The node, by the number that the hub gave it.
+        /// The node's destination number, assigned by the hub.
         destination: Destination,
         /// One batch.
         batch: Vec<u8>,
     },
-    /// Every live session of this worker is held to the policy.
+    /// The worker enforces the policy on all its live sessions.
     PolicyEnforced {
-        /// Who enforces it.
+        /// The reporting worker.
         worker: WorkerId,
         /// The policy's serial.
         serial: u64,
@@ -187,53 +186,51 @@ pub enum ToHub {
 pub enum ToWorker {
     /// A socket to serve.
     Accept(AcceptedSocket),
-    /// What the listeners let count as proof of a client's name has changed; connections that are open
-    /// are the policy's.
+    /// The listeners' authentication methods have changed. The policy governs open connections.
     Listeners(Arc<[Listener]>),
-    /// The answer to [`ToHub::Claim`].
+    /// The response to [`ToHub::Claim`].
     Claimed {
         /// The connection that asked.
         connection: ConnectionId,
-        /// What came of it.
+        /// The result.
         outcome: ClaimOutcome,
     },
-    /// A newer connection has the identifier: disconnect the older one (0x8E) and hand out its
-    /// session.
+    /// A newer connection owns the client ID: disconnect the old one (0x8E) and return its session.
     TakeOver {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The newer claim.
         claim: Claim,
         /// Whether the session is to be discarded.
         clean_start: bool,
-        /// Gets the session; `None` when there is none. Dropped when nobody waits any more.
+        /// Receives the session, if there is one. Dropped if the request is cancelled.
         reply: oneshot::Sender<Option<Box<SessionState>>>,
     },
-    /// The session that was taken under this claim is heard where it is now; answered by
+    /// Requests the backlog of a session that is now subscribed at its new owner; answered by
     /// [`ToHub::Rest`].
     GiveRest {
         /// The claim.
         claim: Claim,
     },
-    /// The answer to [`ToHub::FetchRest`].
+    /// The response to [`ToHub::FetchRest`].
     RestFetched {
         /// The claim.
         claim: Claim,
-        /// What came to where the session was.
+        /// Messages that reached the session's previous owner.
         messages: Vec<RestMessage>,
     },
-    /// What other workers and nodes want to hear; answered by [`ToHub::InterestApplied`].
+    /// Subscription interest of other workers and nodes; answered by [`ToHub::InterestApplied`].
     InterestUpdate {
-        /// Names it in the answer.
+        /// Correlates the response.
         update: InterestUpdateId,
         /// The broker's table, which has the changes already.
         table: Arc<FilterTable>,
-        /// What changed, in order; shared by all workers.
+        /// The changes, in order; shared by all workers.
         changes: Arc<[RemoteInterest]>,
     },
-    /// The answer to [`ToHub::Interest`]; all changes up to this one are confirmed.
+    /// The response to [`ToHub::Interest`]. Confirms all changes up to `seq`.
     InterestConfirmed {
-        /// The last change that everyone has.
+        /// The last change that all workers and peers have applied.
         seq: InterestSeq,
     },
     /// Messages published on a peer node, in the format of `broker_core::forward`.
@@ -243,110 +240,110 @@ pub enum ToWorker {
     },
     /// Messages published on another worker of this node.
     DeliverLocal {
-        /// One batch; the receiver keeps the buffer for its own ones.
+        /// One batch. The receiver reuses the buffer.
         batch: Vec<u8>,
     },
-    /// The rights to enforce from now on; answered by [`ToHub::PolicyEnforced`].
+    /// The new access policy; answered by [`ToHub::PolicyEnforced`].
     Policy(Arc<Policy>),
-    /// Follows from a command below `$CONTROL`.
+    /// An action resulting from a `$CONTROL` command.
     Control(super::ControlOrder),
-    /// The answer to [`ToHub::Propose`].
+    /// The response to [`ToHub::Propose`].
     Committed {
         /// The proposal.
         proposal: ProposalId,
-        /// What came of it.
+        /// The result.
         outcome: CommitOutcome,
     },
-    /// The answer to [`ToHub::ProposeSessions`].
+    /// The response to [`ToHub::ProposeSessions`].
     SessionsCommitted {
         /// The proposal.
         proposal: ProposalId,
-        /// What came of it.
+        /// The result.
         outcome: SessionsOutcome,
     },
     /// The replicated state has messages for durable sessions of this worker.
     SessionsReady {
-        /// Which; `None` for any of them.
+        /// The affected sessions; `None` if any may be.
         sessions: Option<Vec<ClientId>>,
     },
-    /// Messages that the replicated state leaves to those who are not in it.
+    /// Messages from the replicated state for subscribers outside it.
     PublishLive(Vec<LiveMessage>),
-    /// A rule or a bridge waits. The worker drops the sender when it would read from a publisher.
+    /// Backpressure for a rule or bridge: the worker drops the sender once it accepts publishes.
     Pace(oneshot::Sender<()>),
-    /// To be sent back as [`ToHub::Echo`], behind all messages that the worker has routed.
+    /// Returned as [`ToHub::Echo`], after all messages that the worker has routed.
     Echo(Vec<oneshot::Sender<()>>),
-    /// The broker stops: the worker sends its clients away, and goes on to route their wills.
+    /// The broker is stopping: disconnect all clients, but keep routing their wills.
     Leave,
-    /// Messages that the replicated state has dropped, by what this node proposed.
+    /// Messages that the replicated state dropped while applying this node's proposals.
     SessionDrops(Drops),
-    /// Values of the broker that have changed, for whoever is subscribed to them.
+    /// Changed `$SYS` values, for their subscribers.
     Sys(Arc<[SysValue]>),
-    /// Move clients away (0x8B, or 0x9C where another server is named), at most so many a second; 0
-    /// ends the drain.
+    /// Disconnects clients at a limited rate (0x8B, or 0x9C with a Server Reference). Rate 0 ends
+    /// the drain.
     Drain {
-        /// This worker's share of the pace.
+        /// This worker's share of the rate.
         clients_per_second: u32,
-        /// Where they are sent, instead of where the configuration says.
+        /// Overrides the configured Server Reference.
         server_reference: Option<Arc<str>>,
     },
-    /// How scarce memory is: at each change, and at the end of each interval while it is.
+    /// The memory pressure level. Sent on each change, and periodically while under pressure.
     Pressure(Pressure),
-    /// A question of the admin API about clients.
+    /// An admin API query about clients.
     Inspect(EngineTask),
-    /// Tell every client (0x8B), flush, close, and end the thread.
+    /// Disconnects all clients (0x8B), flushes, and stops the thread.
     Stop,
 }
 
 /// A client's socket, non-blocking.
 #[derive(Debug)]
 pub enum ClientSocket {
-    /// Over a network, or loopback.
+    /// A TCP socket.
     Tcp(std::net::TcpStream),
-    /// Of a program of this machine.
+    /// A Unix domain socket.
     Unix(std::os::unix::net::UnixStream),
-    /// Of a benchmark's client in this process.
+    /// An in-process connection, as used by benchmarks.
     Memory(Box<dyn MemorySocket>),
 }
 
 /// The broker's end of a connection without a socket. Dropping it closes the connection.
 pub trait MemorySocket: std::fmt::Debug + Send {
-    /// Reads what the client has sent. Ready without bytes means that the client has closed.
+    /// Reads from the client. `Ready` without bytes means that the client has closed.
     fn poll_read(&self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<()>;
 
-    /// Gives the client bytes. It takes them all.
+    /// Writes all of `bytes` to the client.
     fn write(&self, bytes: &[u8]);
 
-    /// Tells the client that no more bytes come.
+    /// Signals end of stream to the client.
     fn shut_down(&self);
 
-    /// The certificates of the connection that this one stands for.
+    /// The client certificate chain of the underlying connection.
     fn client_chain(&self) -> &[rustls::pki_types::CertificateDer<'static>] {
         &[]
     }
 }
 
-/// A socket on its way to a worker.
+/// An accepted socket being passed to a worker.
 #[derive(Debug)]
 pub struct AcceptedSocket {
     /// The socket.
     pub socket: ClientSocket,
-    /// Where it came from; `None` for a program of this machine.
+    /// The remote address; `None` for a Unix socket.
     pub address: Option<SocketAddr>,
-    /// When it was accepted: the connect timeout runs from then on.
+    /// When it was accepted, which starts the connect timeout.
     pub accepted: Instant,
-    /// Which listener took it.
+    /// The listener that accepted it.
     pub listener: ListenerId,
     /// Counts it as open until it is dropped.
     pub slot: ConnectionSlot,
-    /// Its place among all connections of the process.
+    /// Its admission permit.
     pub place: ConnectionPermit,
 }
 
-/// A listener, by its place in the configuration.
+/// A listener's index in the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ListenerId(pub u8);
 
-/// A place among a listener's connections and a worker's; given back when dropped.
+/// Counts a connection for its listener and worker until dropped.
 #[derive(Debug)]
 pub struct ConnectionSlot {
     listener: Arc<ListenerCounters>,
@@ -355,7 +352,7 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionSlot {
-    /// Takes a place. Who is not admitted, and only told so, has none among the listener's.
+    /// Acquires a slot. A rejected connection does not count towards the listener.
     #[must_use]
     pub fn take(
         listener: &Arc<ListenerCounters>,
@@ -380,21 +377,21 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// How the other threads reach a worker.
+/// A handle to a worker for other threads.
 #[derive(Debug, Clone)]
 pub struct WorkerHandle {
-    /// Which one.
+    /// The worker's ID.
     pub id: WorkerId,
     /// Its queue.
     pub inbox: mpsc::Sender<ToWorker>,
-    /// What it publishes for `/metrics`.
+    /// Its counters for `/metrics`.
     pub counters: Arc<WorkerCounters>,
-    /// Until when it may take clients' packets.
+    /// Its lease for processing client packets.
     pub lease: Arc<super::Lease>,
 }
 
 impl WorkerHandle {
-    /// The handles of `count` workers, and the queues that they lead to.
+    /// Creates `count` worker handles and their queue receivers.
     #[must_use]
     pub fn queues(count: u8) -> (Arc<[Self]>, Vec<mpsc::Receiver<ToWorker>>) {
         let one = |number| {

@@ -1,7 +1,7 @@
-//! What the threads of one broker say to each other, and what they share.
+//! Messages and shared state between a broker's threads.
 //!
-//! Layer: above the core, below workers, hub, listeners and admin API. Types and counters; the
-//! threads themselves live in `worker`, `hub` and `run`.
+//! Layer: above the core, below workers, hub, listeners and admin API. Only types and counters; the
+//! threads are in `worker`, `hub` and `run`.
 
 mod admission;
 mod clock;

@@ -1,4 +1,4 @@
-//! The commands that change a client.
+//! Dynamic security commands that modify clients.
 
 use broker_policy::document::fields::{objects, text};
 use broker_policy::{Client, ClientIdPattern, Record, RecordKey};
@@ -97,7 +97,7 @@ pub(super) fn remove_role(draft: &mut Draft<'_>, command: &Command) -> Result<()
     draft.put_client(client)
 }
 
-/// The empty text allows every identifier. An asterisk is no wildcard here.
+/// An empty string allows any client ID. An asterisk is literal here.
 fn client_ids(text: &str) -> Result<Vec<ClientIdPattern>, Failure> {
     Ok(match mqtt_text(text, "Client ID")? {
         "" => Vec::new(),

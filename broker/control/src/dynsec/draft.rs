@@ -1,4 +1,4 @@
-//! The records as a batch has changed them so far. Every change passes the guards here.
+//! A batch's working copy of the policy. Every change is validated here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::state::State;
 pub(super) const INVALID_ROLES: Failure =
     Failure::Text("'roles' not an array or missing/invalid rolename");
 
-/// Most bytes of changed records that the reads of one batch keep until the answer is written.
+/// Maximum bytes of record versions that a batch's reads retain until the response is rendered.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Draft<'a> {
@@ -25,13 +25,13 @@ pub(super) struct Draft<'a> {
     /// The groups and roles whose users are in `kicks`.
     kicked: BTreeSet<RecordKey>,
     context: Context<'a>,
-    /// The sender's rights before the batch.
+    /// The sender's permissions before the batch.
     rights: [bool; 3],
-    /// The records as the latest read saw them.
+    /// The snapshot taken for the latest read.
     last_read: Option<Policy>,
-    /// Roles that a run of commands adds ACLs to or takes them from. `policy` gets them at its end.
+    /// Roles with buffered ACL changes, written to `policy` when the run of ACL commands ends.
     open_roles: BTreeMap<String, Role>,
-    /// How many commands have changed only those.
+    /// The number of commands buffered in `open_roles`.
     open_changes: u64,
     kept_bytes: usize,
 }
@@ -55,7 +55,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// A copy for a read. It keeps its own version of each record that changed since the last one.
+    /// Takes a snapshot for a read. It retains each record changed since the previous snapshot.
     pub(super) fn copy_for_read(&mut self) -> Result<Box<Policy>, Failure> {
         if let Some(earlier) = self.last_read.replace(self.policy.clone()) {
             let records = self.policy.records();
@@ -70,7 +70,7 @@ impl<'a> Draft<'a> {
         Ok(Box::new(self.policy.clone()))
     }
 
-    /// Applies the whole change of one command, or none of it.
+    /// Applies one command's change atomically.
     pub(super) fn apply(
         &mut self,
         upserts: impl IntoIterator<Item = Record>,
@@ -92,7 +92,7 @@ impl<'a> Draft<'a> {
         let mut edit = Edit::new(self.context.owner).put(state.record());
         edit.upserts.extend(upserts);
         if let Some(key) = removal {
-            // The answer names the record that was asked for, not one that refers to it.
+            // Report the requested record, not a record that references it.
             let owned = self.policy.records().check(edit.owner, &key);
             owned.map_err(|ownership| Failure::Store(ownership.to_string()))?;
             edit.removals.push(key);
@@ -137,8 +137,8 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Changes a role's ACLs for `topic`. Storing a role costs its whole size, so a run of such changes
-    /// stores it for the first one, which passes the guards, and once more at its end.
+    /// Changes a role's ACLs for `topic`. Storing a role is linear in its size, so consecutive
+    /// changes store it only twice: for the first change, which is validated, and at the end.
     pub(super) fn change_acls(
         &mut self,
         name: &str,
@@ -166,7 +166,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Ends a run of [`Self::change_acls`].
+    /// Flushes the changes buffered by [`Self::change_acls`].
     pub(super) fn close_roles(&mut self) -> Result<(), Failure> {
         let roles = std::mem::take(&mut self.open_roles).into_values().map(Record::Role);
         match std::mem::take(&mut self.open_changes) {
@@ -197,7 +197,7 @@ impl<'a> Draft<'a> {
         self.policy.settings().anonymous_group.as_deref() == Some(group)
     }
 
-    /// The command's list `roles`, if it has one.
+    /// Parses the command's optional `roles` list.
     pub(super) fn listed_roles(
         &self,
         command: &Command,
@@ -211,7 +211,7 @@ impl<'a> Draft<'a> {
         roles.collect::<Result<_, _>>().map(Some)
     }
 
-    /// Adds the command's role to a list. `held` is the answer if the list has it.
+    /// Adds the command's role to a list. Returns `held` if it is already present.
     pub(super) fn assign(
         &self,
         roles: &mut Vec<RoleAssignment>,
@@ -226,7 +226,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Takes a role from a list, even one that its owner has deleted.
+    /// Removes a role from a list, even if the role has been deleted.
     pub(super) fn withdraw(
         &self,
         roles: &mut Vec<RoleAssignment>,

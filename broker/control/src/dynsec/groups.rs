@@ -1,5 +1,5 @@
-//! The commands that change a group. A membership is part of the client's record, so a client of
-//! this API can join a group of the operator.
+//! Dynamic security commands that modify groups. Membership is stored in the client record, so a
+//! client created by this API can join an operator-managed group.
 
 use std::collections::BTreeMap;
 
@@ -125,7 +125,7 @@ fn kick_anyway(draft: &mut Draft<'_>, username: &str) {
     draft.kicks.insert(username.to_owned());
 }
 
-/// A membership with the priority that the object gives.
+/// Builds a membership with the priority specified in `object`.
 pub(super) fn membership(group: &Group, object: &Map<String, Value>) -> GroupMembership {
     GroupMembership { name: group.name.clone(), priority: priority(object, PRIORITY_UNSET) }
 }

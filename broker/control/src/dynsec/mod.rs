@@ -1,4 +1,4 @@
-//! `$CONTROL/dynamic-security/v1`: commands turn records into new records, answers and kicks.
+//! The `$CONTROL/dynamic-security/v1` endpoint: runs commands against the access policy.
 
 mod clients;
 mod draft;
@@ -46,26 +46,26 @@ const CHANGES: &[(&str, Change)] = &[
     ("setDefaultACLAccess", settings::set_default_access),
 ];
 
-/// Users send thousands of these for one role, so a run of them is stored together.
+/// Users send thousands of these per role, so consecutive ones are stored together.
 const ACL_CHANGES: &[(&str, Change)] =
     &[("addRoleACL", roles::add_acl), ("removeRoleACL", roles::remove_acl)];
 
-/// The client that gives commands.
+/// The client that sent the commands.
 #[derive(Debug, Clone, Copy)]
 pub struct Sender<'a> {
-    /// Its user, by the name that the records know.
+    /// Its username in the access policy.
     pub username: Option<&'a str>,
-    /// Its Client Identifier.
+    /// Its client ID.
     pub client_id: &'a str,
 }
 
 impl Sender<'_> {
-    /// Whether these records let it give commands.
+    /// Whether the policy allows this client to send commands.
     pub fn may_command(self, policy: &Policy) -> bool {
         self.rights(policy)[0]
     }
 
-    /// Whether it may give commands, subscribe to the answers, and receive them.
+    /// Whether it may publish commands, subscribe to responses, and receive them.
     fn rights(self, policy: &Policy) -> [bool; 3] {
         let is_admitted = policy.admits(self.username, self.client_id).is_ok();
         let authorizer = policy.authorizer(self.username, self.client_id);
@@ -79,26 +79,26 @@ impl Sender<'_> {
     }
 }
 
-/// The terms on which a batch runs.
+/// The sender and the restrictions of a batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Context<'a> {
     /// The client that sent it.
     pub sender: Sender<'a>,
     /// The owner whose records it may change.
     pub owner: Owner,
-    /// Prefixes that no new name may have.
+    /// Prefixes that new names must not use.
     pub reserved: &'a [String],
 }
 
-/// The results of a batch beside the new records.
+/// The results of a batch, other than the updated policy.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The answers.
+    /// The command responses.
     pub responses: Responses,
-    /// The users to disconnect. The empty name stands for clients without one.
+    /// The users to disconnect. The empty name means anonymous clients.
     pub kicks: BTreeSet<String>,
-    /// The clients that were deleted, and whose names are in use again. The new records don't show
-    /// that, so the caller puts their removal into force first. That ends their sessions.
+    /// Clients that were deleted and recreated. The updated policy does not show this, so the
+    /// caller applies the deletions first, which ends their sessions.
     pub replaced: Vec<RecordKey>,
 }
 
@@ -124,7 +124,7 @@ impl Batch {
             let (name, read) = command.find(query::QUERIES).ok_or(Failure::UnknownCommand)?;
             Ok(Some((name, Data::Deferred(draft.copy_for_read()?, read(command)?))))
         });
-        // The guards have passed, so this can't fail. If it does, no answer may claim a change.
+        // This cannot fail after validation. If it does, no response may report success.
         if let Err(failure) = closed.and_then(|()| draft.close_roles()) {
             return (policy.clone(), self.fail(&failure).into());
         }

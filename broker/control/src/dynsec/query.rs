@@ -1,4 +1,4 @@
-//! The commands that read, and the form of their data. No view has a password's hash.
+//! Read-only dynamic security commands and their JSON views, which omit password hashes.
 
 use broker_policy::document::fields::{field, flag};
 use broker_policy::document::{Assignment, DocumentForm, RoleEntry, assignments, role_entry};
@@ -26,7 +26,7 @@ pub(super) const QUERIES: &[(&str, Read)] = &[
     ("getDetails", |_| Ok(Query::Details)),
 ];
 
-/// A question to the records.
+/// A read-only query against the policy.
 #[derive(Debug, Clone)]
 pub(crate) enum Query {
     Client(String),
@@ -103,7 +103,7 @@ impl Query {
     }
 }
 
-/// A part of a list.
+/// Pagination parameters.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Page {
     is_verbose: bool,
@@ -142,7 +142,7 @@ impl Page {
     }
 }
 
-/// The field `data` of an answer.
+/// The `data` field of a response.
 #[derive(Serialize)]
 #[serde(untagged, rename_all_fields = "camelCase")]
 pub(crate) enum View<'a> {
@@ -192,7 +192,7 @@ struct Connection {
 
 impl<'a> ClientView<'a> {
     fn of(client: &'a Client, connections: &Connections) -> Self {
-        // An MqttUser may have several identifiers.
+        // An MqttUser may have several client IDs.
         let client_ids: Vec<_> = client.client_ids.iter().map(ClientIdPattern::to_string).collect();
         let groups = client.groups.iter().map(|group| Membership {
             groupname: &group.name,

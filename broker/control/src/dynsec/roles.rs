@@ -1,4 +1,4 @@
-//! The commands that change a role.
+//! Dynamic security commands that modify roles.
 
 use broker_policy::document::fields::{allows, field, flag, objects, priority, text};
 use broker_policy::placeholder::Mistake;
@@ -90,7 +90,7 @@ fn position(acls: &[Acl], acl: &Acl) -> Option<usize> {
     acls.iter().position(|own| own.acl_type == acl.acl_type && own.topic == acl.topic)
 }
 
-/// Mosquitto skips a malformed entry in silence. That could drop a denial, so it is an error here.
+/// Mosquitto silently skips malformed entries. That could drop a deny rule, so they fail here.
 fn listed_acls(command: &Command) -> Result<Vec<Acl>, Failure> {
     objects(&command.fields, "acls").map(|(_, entry)| new_acl(entry)).collect()
 }

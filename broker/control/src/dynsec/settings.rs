@@ -1,4 +1,4 @@
-//! The commands that change the default access and the anonymous group.
+//! Dynamic security commands that set the default access and the anonymous group.
 
 use broker_policy::Record;
 use broker_policy::document::fields::{flag, objects, text};

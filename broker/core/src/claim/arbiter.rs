@@ -1,4 +1,4 @@
-//! The arbiter: the leader's memory of who may hold which Client Identifier. Pure.
+//! The arbiter, which runs on the Raft leader and grants client ID ownership. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,29 +10,29 @@ use super::{
 };
 use crate::types::{ClientId, Millis, NodeId};
 
-/// Numbers for the grants of one process: one that grants ten thousand a second has enough for days.
+/// Grant numbers reserved per process: enough for days at 10,000 grants per second.
 const GRANTS_OF_PROCESS: u64 = 1 << 32;
 
-/// Grants claims while this node leads. Made anew at each election that the node wins.
+/// Grants claims while this node is the leader. Recreated each time it wins an election.
 #[derive(Debug)]
 pub struct Arbiter {
     term: u64,
     last_seq: u64,
     holders: Holders,
-    /// Rises with each report that begins.
+    /// Incremented when a report starts.
     round: u32,
-    /// Nodes that have begun a report to this term and have stayed linked since.
+    /// Nodes that have started a report in this term and have stayed connected since.
     reported: BTreeSet<NodeId>,
-    /// Nodes that have begun a report in this term: a later one outdates what they said.
+    /// Nodes that have started a report in this term. A later report supersedes it.
     has_spoken: BTreeSet<NodeId>,
-    /// Reports that are under way. A node's first one has nothing to outdate.
+    /// Reports in progress. A node's first report supersedes nothing.
     reporting: BTreeMap<NodeId, Option<Cut>>,
     recovery: Option<Recovery>,
-    /// Requests that came during the recovery, or behind such ones.
+    /// Requests that arrived during recovery, and the requests queued after them.
     waiting: VecDeque<(NodeId, RequestId, ClientId)>,
-    /// Identifiers whose newest grant is not settled: the next one waits.
+    /// Client IDs whose latest grant is unsettled, which blocks the next grant.
     contended: BTreeMap<ClientId, Contended>,
-    /// When a grant is no longer waited for, in order; one that has settled is skipped.
+    /// Deadlines for grants to settle, in order. Settled grants are skipped.
     settle_deadlines: VecDeque<(Millis, ClientId, Claim)>,
     output: Vec<(NodeId, FromArbiter)>,
 }
@@ -51,8 +51,7 @@ struct Recovery {
 }
 
 impl Arbiter {
-    /// An arbiter for `term` that first asks `live` nodes, this one among them, for what they
-    /// hold.
+    /// Creates an arbiter for `term` and requests reports from `live`, which includes this node.
     #[must_use]
     pub fn new(now: Millis, term: u64, live: impl IntoIterator<Item = NodeId>) -> Self {
         let expected: BTreeSet<NodeId> = live.into_iter().collect();
@@ -74,7 +73,7 @@ impl Arbiter {
         }
     }
 
-    /// Numbers its grants behind this one: a node may lead twice in one term.
+    /// Continues grant numbers after `seq`, since a node may lead twice in one term.
     #[must_use]
     pub const fn behind(mut self, seq: u64) -> Self {
         self.last_seq = seq;
@@ -87,37 +86,37 @@ impl Arbiter {
         self.last_seq
     }
 
-    /// What all grants of a process stand behind, and those of earlier ones before: a broker on its own
-    /// starts again as the leader that it was, in the same term. `start` counts the processes.
+    /// The base of a process's grant numbers, above those of earlier processes: a single broker
+    /// restarts as leader in the same term. `start` counts process starts.
     #[must_use]
     pub const fn first_seq(start: u64) -> u64 {
         start.saturating_mul(GRANTS_OF_PROCESS)
     }
 
-    /// The term it grants for.
+    /// The arbiter's Raft term.
     #[must_use]
     pub const fn term(&self) -> u64 {
         self.term
     }
 
-    /// Identifiers it knows a holder of.
+    /// Number of client IDs with a known holder.
     #[must_use]
     pub fn len(&self) -> usize {
         self.holders.len()
     }
 
-    /// Whether nobody holds anything.
+    /// Whether no client ID has a known holder.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Takes what is to be sent, in order.
+    /// Drains the outgoing messages, in order.
     pub fn take_output(&mut self) -> Vec<(NodeId, FromArbiter)> {
         std::mem::take(&mut self.output)
     }
 
-    /// Takes a message of `node` in.
+    /// Handles a message from `node`.
     pub fn handle(&mut self, now: Millis, node: NodeId, message: ToArbiter) {
         match message {
             ToArbiter::Report { term, first, last, requests_below, held } => {
@@ -144,7 +143,7 @@ impl Arbiter {
         }
     }
 
-    /// A link to `node` is up: it must report before it may ask.
+    /// Handles a new link to `node`, which must report before it requests claims.
     pub fn node_up(&mut self, node: NodeId) {
         if let Some(recovery) = &mut self.recovery {
             recovery.expected.insert(node);
@@ -152,7 +151,7 @@ impl Arbiter {
         self.output.push((node, FromArbiter::AskReport { term: self.term }));
     }
 
-    /// The link to `node` is down. What it holds is kept: it may well be alive.
+    /// Handles a lost link to `node`. Its claims remain, since it may still be alive.
     pub fn node_down(&mut self, now: Millis, node: NodeId) {
         self.reported.remove(&node);
         self.reporting.remove(&node);
@@ -163,14 +162,14 @@ impl Arbiter {
         self.end_recovery_when_complete(now);
     }
 
-    /// `node` has left the cluster for good: what it held is forgotten.
+    /// Drops the claims of a node that has permanently left the cluster.
     pub fn node_removed(&mut self, now: Millis, node: NodeId) {
         self.node_down(now, node);
         let cut = self.cut(RequestId(u64::MAX));
         self.holders.outdate(node, cut);
     }
 
-    /// When [`Self::handle_timeout`] wants to be called; ask again after every call.
+    /// When to call [`Self::handle_timeout`]. Any call may change it.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let recovery = self.recovery.as_ref().map(|recovery| recovery.deadline);
@@ -178,7 +177,7 @@ impl Arbiter {
         recovery.into_iter().chain(settle).min()
     }
 
-    /// Ends a recovery whose time is over, and goes on without what has not settled in time.
+    /// Times out the recovery and overdue unsettled grants.
     pub fn handle_timeout(&mut self, now: Millis) {
         if self.recovery.as_ref().is_some_and(|recovery| recovery.deadline <= now) {
             self.end_recovery(now);
@@ -196,13 +195,13 @@ impl Arbiter {
         self.holders.is_sweeping() || self.recovery.is_none() && !self.waiting.is_empty()
     }
 
-    /// Grants a slice of the requests that have waited, and sweeps out a slice of outdated claims.
+    /// Grants a batch of queued requests, and removes a batch of stale claims.
     pub fn step(&mut self, now: Millis) {
         self.grant_waiting(now);
         self.holders.sweep();
     }
 
-    /// This node leads no longer.
+    /// Stops the arbiter when this node loses leadership.
     #[must_use]
     pub fn retire(self) -> RetiredClaims {
         self.holders.retire()
@@ -220,8 +219,8 @@ impl Arbiter {
     }
 
     fn enter_part(&mut self, now: Millis, node: NodeId, last: bool, held: Vec<Holding>) {
-        // A later part of a report whose beginning was lost with its link says nothing on what
-        // is gone, but what it names is held nevertheless.
+        // If a link failure lost the start of the report, a later part cannot invalidate claims,
+        // but the claims that it lists are still valid.
         for holding in held {
             self.hold(now, node, holding);
         }
@@ -237,7 +236,7 @@ impl Arbiter {
         Holder { node, claim, request: RequestId(0), round: self.round, settled }
     }
 
-    /// Takes one reported holding in; where a newer one is live, the reporter is told.
+    /// Records a reported claim, or revokes it if a newer one is live.
     fn hold(&mut self, now: Millis, node: NodeId, holding: Holding) {
         let Holding { client_id, claim, settled } = holding;
         if !settled {
@@ -262,8 +261,8 @@ impl Arbiter {
         self.output.push((node, denied));
     }
 
-    /// Grants, unless an earlier grant is not settled: one take-over at a time, so that a session
-    /// is never asked for in two directions.
+    /// Grants a claim unless an earlier grant is unsettled. Serialising takeovers ensures that a
+    /// session is never requested in two directions.
     fn grant_in_turn(&mut self, now: Millis, node: NodeId, request: RequestId, client: ClientId) {
         if let Some(contended) = self.contended.get_mut(&client) {
             contended.waiting.retain(|(waiting, _)| *waiting != node);
@@ -273,7 +272,7 @@ impl Arbiter {
         }
     }
 
-    /// The grant under `claim` is settled, or not waited for any more.
+    /// Grants the next request after `claim` has settled or timed out.
     fn grant_next(&mut self, now: Millis, client_id: &ClientId, claim: Claim) {
         if self.contended.get(client_id).is_none_or(|contended| contended.claim != claim) {
             return;
@@ -287,7 +286,7 @@ impl Arbiter {
         }
     }
 
-    /// Holds further grants back until this one is settled or its time is over.
+    /// Blocks further grants until this one settles or times out.
     fn await_settled(&mut self, now: Millis, client_id: &ClientId, claim: Claim) {
         let contended = self
             .contended
@@ -302,7 +301,7 @@ impl Arbiter {
         self.last_seq += 1;
         let claim = Claim { term: self.term, seq: self.last_seq };
         let holder = Holder { request, ..self.holder(node, claim, false) };
-        // A node may hold what it has not reported yet, so it is asked to let go in any case.
+        // A node that is still reporting may hold the client ID, so it is asked to release it.
         let mut previous: Vec<NodeId> = self.reporting.keys().copied().collect();
         self.holders.change(&client_id, |holders| {
             previous.extend(holders.iter().map(|holder| holder.node));
@@ -322,7 +321,7 @@ impl Arbiter {
     fn settled(&mut self, node: NodeId, client_id: &ClientId, claim: Claim, cleared: &[NodeId]) {
         let holder = self.holder(node, claim, true);
         let holders = self.holders.change(client_id, |holders| {
-            // Unknown to a new arbiter when it comes before the node's report.
+            // A new arbiter lacks this claim if the node's report has not arrived yet.
             enter(holders, holder);
             holders.retain(|holder| holder.claim >= claim || !cleared.contains(&holder.node));
         });
@@ -350,7 +349,7 @@ impl Arbiter {
     }
 }
 
-/// Tells every holder below the newest live one to let go.
+/// Revokes all claims older than the newest live one.
 fn revoke_below_live(
     holders: &[Holder],
     client_id: &ClientId,

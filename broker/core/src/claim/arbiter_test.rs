@@ -1,4 +1,4 @@
-//! The arbiter, case by case.
+//! Unit tests for the arbiter.
 
 use super::*;
 use crate::types::{ClientId, Millis, NodeId};

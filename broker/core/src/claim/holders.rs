@@ -1,7 +1,7 @@
-//! The arbiter's table: which nodes may hold each Client Identifier. Pure.
+//! The arbiter's table of the nodes that may hold each client ID. Pure.
 //!
-//! A node's claims end all at once, when it has reported anew or has left. They count no longer from that
-//! moment, and a sweep gives their memory back in slices.
+//! A node's claims are all invalidated at once when it sends a new report or leaves. An incremental
+//! scan then frees their memory.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::{Entry, IntoIter};
@@ -11,26 +11,26 @@ use super::message::RequestId;
 use super::{Claim, STEP_CLAIMS_MAX};
 use crate::types::{ClientId, NodeId};
 
-/// A node that may hold an identifier.
+/// A node that may hold a client ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Holder {
     pub(super) node: NodeId,
     pub(super) claim: Claim,
     /// The request that was granted; 0 for a claim from a report.
     pub(super) request: RequestId,
-    /// The arbiter's round in which the claim was last named.
+    /// The arbiter round in which the claim was last granted or reported.
     pub(super) round: u32,
     pub(super) settled: bool,
 }
 
-/// The beginning of a report. It outdates the node's earlier claims that it doesn't name.
+/// The start of a report, which invalidates the node's earlier claims that it omits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cut {
     pub(super) round: u32,
     pub(super) requests_below: RequestId,
 }
 
-/// The holders of one identifier, in the order of their claims.
+/// The holders of one client ID, ordered by claim.
 #[derive(Debug)]
 enum Record {
     One(Holder),
@@ -56,14 +56,14 @@ impl Record {
     }
 }
 
-/// The table. It is a tree, so it never moves all entries at once.
+/// Holders by client ID. A tree avoids the pause of a rehash.
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     records: BTreeMap<ClientId, Record>,
     cuts: BTreeMap<NodeId, Cut>,
-    /// Where the sweep goes on.
+    /// The cursor of the cleanup scan.
     sweep: Option<Bound<ClientId>>,
-    /// Reused from change to change.
+    /// Scratch buffer.
     buffer: Vec<Holder>,
 }
 
@@ -72,7 +72,7 @@ impl Holders {
         self.records.len()
     }
 
-    /// Changes the holders of an identifier that still count, and gives the result.
+    /// Modifies the valid holders of a client ID, and returns the result.
     pub(super) fn change(
         &mut self,
         client_id: &ClientId,
@@ -93,7 +93,7 @@ impl Holders {
         &self.buffer
     }
 
-    /// The node's claims from before the cut count no longer.
+    /// Invalidates the node's claims from before `cut`.
     pub(super) fn outdate(&mut self, node: NodeId, cut: Cut) {
         self.cuts.insert(node, cut);
         self.sweep = Some(Bound::Unbounded);
@@ -104,7 +104,7 @@ impl Holders {
         self.sweep.is_some()
     }
 
-    /// Removes the outdated claims of the next slice.
+    /// Removes the next batch of stale claims.
     pub(super) fn sweep(&mut self) {
         let Some(from) = self.sweep.take() else { return };
         let mut rest = self.records.range((from, Bound::Unbounded));
@@ -128,7 +128,7 @@ fn counts(cuts: &BTreeMap<NodeId, Cut>, holder: &Holder) -> bool {
     cut.is_none_or(|cut| holder.round >= cut.round || holder.request >= cut.requests_below)
 }
 
-/// Adds a holder at its place, or renews it.
+/// Inserts a holder in order, or updates it.
 pub(super) fn enter(holders: &mut Vec<Holder>, holder: Holder) {
     match holders.iter_mut().find(|it| it.node == holder.node && it.claim == holder.claim) {
         Some(known) => {
@@ -138,12 +138,12 @@ pub(super) fn enter(holders: &mut Vec<Holder>, holder: Holder) {
     }
 }
 
-/// The table of a former leader. Freeing it at once would hold up the thread.
+/// A former leader's table. Freeing it all at once would stall the thread.
 #[derive(Debug)]
 pub struct RetiredClaims(IntoIter<ClientId, Record>);
 
 impl RetiredClaims {
-    /// Frees a slice; false when nothing is left.
+    /// Frees one batch. Returns false when the table is empty.
     pub fn free_slice(&mut self) -> bool {
         self.0.nth(STEP_CLAIMS_MAX - 1).is_some()
     }

@@ -1,66 +1,66 @@
-//! What nodes and the arbiter say to each other about claims. Pure data.
+//! The messages of the client ID ownership protocol. Pure data.
 
 use serde::{Deserialize, Serialize};
 
 use super::Claim;
 use crate::types::{ClientId, NodeId};
 
-/// Numbers the requests of one node; never used twice, not even after a restart.
+/// A node's request number. Never reused, even after a restart.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct RequestId(pub u64);
 
-/// One identifier in a report.
+/// One claim in a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
-    /// The identifier.
+    /// The client ID.
     pub client_id: ClientId,
     /// The claim it is held under.
     pub claim: Claim,
-    /// Whether the take-over from earlier holders is over.
+    /// Whether the takeover from earlier holders is complete.
     pub settled: bool,
 }
 
 /// From a node to the arbiter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToArbiter {
-    /// All that the node holds, in parts of at most [`super::REPORT_PART_MAX`].
+    /// All of the node's claims, in parts of at most [`super::REPORT_PART_MAX`].
     Report {
         /// The term that the report is for; another arbiter ignores it.
         term: u64,
-        /// Starts the report; what an unfinished one said stays true.
+        /// Marks the first part. Claims from an unfinished earlier report stay valid.
         first: bool,
-        /// Ends it: what this node held and does not name any more is gone.
+        /// Marks the last part. The node's claims that the report omits are dropped.
         last: bool,
         /// Grants to requests below this number are refused by the node from now on.
         requests_below: RequestId,
-        /// This part.
+        /// The claims in this part.
         held: Vec<Holding>,
     },
-    /// A connection asks for an identifier.
+    /// Requests a client ID for a connection.
     Request {
-        /// The term of the arbiter that is asked.
+        /// The arbiter's term.
         term: u64,
-        /// Names the request in the answer.
+        /// Correlates the response with the request.
         request: RequestId,
-        /// What is claimed.
+        /// The client ID.
         client_id: ClientId,
     },
-    /// The node holds nothing under this claim.
+    /// Releases a claim.
     Release {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The claim.
         claim: Claim,
     },
-    /// The take-over is over; the connection is live.
+    /// The takeover is complete and the connection is live.
     Settled {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The claim.
         claim: Claim,
-        /// Nodes that hold nothing older any more.
+        /// Nodes that have released their older claims.
         cleared: Vec<NodeId>,
     },
 }
@@ -68,20 +68,20 @@ pub enum ToArbiter {
 /// From the arbiter to a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromArbiter {
-    /// Report what you hold.
+    /// Requests a report of the node's claims.
     AskReport {
         /// The arbiter's term.
         term: u64,
     },
-    /// The identifier is the node's, once those before have let go.
+    /// The node owns the client ID once the previous holders have released it.
     Granted {
         /// The request.
         request: RequestId,
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The claim.
         claim: Claim,
-        /// Nodes that may hold it under an earlier claim, the receiver itself perhaps among them.
+        /// Nodes that may hold an earlier claim, possibly including the receiver.
         previous: Vec<NodeId>,
     },
     /// The request is not granted.
@@ -90,19 +90,19 @@ pub enum FromArbiter {
         term: u64,
         /// The request.
         request: RequestId,
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
-        /// Why.
+        /// The reason.
         denial: Denial,
     },
-    /// The identifier is live elsewhere under this claim: let go of anything older.
+    /// The client ID is live elsewhere under this claim. Older claims must be released.
     Revoke {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The newer claim.
         claim: Claim,
     },
-    /// A part of the report is entered: send the next. Only for nodes that know
+    /// Acknowledges a report part and requests the next. Sent only to nodes that support
     /// [`Feature::PacedReports`](crate::cluster_state::Feature::PacedReports).
     Entered {
         /// The arbiter's term.
@@ -113,7 +113,7 @@ pub enum FromArbiter {
 /// Why a request is not granted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
-    /// The node must report before it may ask.
+    /// The node must report its claims first.
     NotReported,
     /// Too many requests wait for the recovery to end.
     Overloaded,
@@ -122,22 +122,22 @@ pub enum Denial {
 /// From node to node. `S` is the session's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToPeer<S> {
-    /// Let go of the identifier and hand over its session.
+    /// Asks the receiver to release the client ID and hand over its session.
     TakeOver {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
-        /// The sender's claim: what is held under an earlier one is meant.
+        /// The sender's claim. Only earlier claims are affected.
         claim: Claim,
-        /// The session is not wanted: discard it.
+        /// Whether to discard the session.
         clean_start: bool,
     },
-    /// Nothing is held under an earlier claim any more.
+    /// Confirms that all earlier claims are released.
     TakenOver {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The claim of the request.
         claim: Claim,
-        /// The session, where there was one.
+        /// The session, if any.
         session: Option<S>,
     },
 }

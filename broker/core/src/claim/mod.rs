@@ -1,27 +1,25 @@
-//! One live connection per Client Identifier across the cluster.
+//! Client ID ownership: at most one live connection per client ID in the cluster.
 //!
-//! Layer: above the engine's vocabulary, below the hub. Pure: messages and times come in, messages
-//! and actions go out; the hub carries them.
+//! Pure: takes messages and times, and returns messages and actions for the hub to deliver.
 //!
-//! The leader of the meta group is the [`Arbiter`]: it numbers every grant with a rising [`Claim`]
-//! and remembers, in memory only, which nodes may hold an identifier. Each node has a
-//! [`NodeClaims`]: the registry of which worker holds what, under which claim.
+//! The Raft leader is the [`Arbiter`]. It numbers each grant with an increasing [`Claim`] and
+//! tracks, in memory only, which nodes may hold a client ID. Each node's [`NodeClaims`] records
+//! which worker holds each client ID, and under which claim.
 //!
-//! A connection is granted its claim together with the list of all nodes that may still hold the
-//! identifier. It goes live after each of them has let go ([`ToPeer::TakeOver`]: the older
-//! connection is closed and the session moves), or has not answered within
-//! [`TAKE_OVER_MILLIS_MAX`]. Then the node tells the arbiter who has let go
-//! ([`ToArbiter::Settled`]); whoever hasn't is told to ([`FromArbiter::Revoke`]) as soon as it can
-//! be reached. So a connection outlives a newer grant only where it can't be reached. The next
-//! grant of the same identifier waits for this one to settle, [`SETTLE_MILLIS_MAX`] at most.
+//! A grant lists the nodes that may still hold the client ID. The connection goes live once each
+//! has released it ([`ToPeer::TakeOver`] closes the older connection and moves the session), or
+//! after [`TAKE_OVER_MILLIS_MAX`]. The node then reports which nodes released it
+//! ([`ToArbiter::Settled`]); the others receive [`FromArbiter::Revoke`] when reachable. So a
+//! connection outlives a newer grant only on an unreachable node. The next grant of the client ID
+//! waits up to [`SETTLE_MILLIS_MAX`] for this one to settle.
 //!
-//! None of this relies on the order of messages. That a session always moves with its identifier
-//! does: what one node sends to another must arrive in order, as it does on a peer link.
+//! Ownership does not depend on message order. Session transfer does: it requires in-order delivery
+//! between two nodes, which peer links provide.
 //!
-//! A new leader knows nothing. It asks the nodes for what they hold and grants nothing until all
-//! live ones have begun their reports or [`RECOVERY_MILLIS_MAX`] has passed. A node that has begun
-//! to report to a term accepts no grant of an earlier one. Until its report is complete, it counts
-//! as a possible holder of every identifier.
+//! A new leader starts with an empty table and requests each node's claims. It grants nothing until
+//! all live nodes have started their reports or [`RECOVERY_MILLIS_MAX`] has passed. A node that has
+//! started to report in a term rejects grants from earlier terms. Until its report is complete, it
+//! is a possible holder of every client ID.
 
 mod arbiter;
 mod holders;
@@ -44,33 +42,31 @@ pub use holders::RetiredClaims;
 pub use message::{Denial, FromArbiter, Holding, RequestId, ToArbiter, ToPeer};
 pub use node::{ClaimAnswer, ConnectionPlace, NodeAction, NodeClaims, Ticket, WorkerIndex};
 
-/// Longest wait for the nodes that may hold an identifier, in milliseconds. One that has not
-/// answered by then is treated as unreachable, and the client gets a fresh session. A link that is
-/// silent ends earlier: who is waited for that long is there, and busy.
+/// Takeover timeout, in milliseconds. A holder that has not responded is treated as unreachable,
+/// and the client gets a new session. Silent links close sooner, so only a live but busy node
+/// reaches this timeout.
 pub const TAKE_OVER_MILLIS_MAX: u64 = 3_000;
 
 /// How long the arbiter waits for a grant to settle before it makes the next one, in milliseconds:
 /// the take-over and the messages before and after it.
 pub const SETTLE_MILLIS_MAX: u64 = TAKE_OVER_MILLIS_MAX + 500;
 
-/// Longest wait of a connection for its grant, in milliseconds: covers an election and the new
-/// leader's recovery.
+/// Timeout for a grant, in milliseconds. Covers an election and the new leader's recovery.
 pub const GRANT_MILLIS_MAX: u64 = 4_000;
 
 /// How long a new arbiter waits for the reports of live nodes, in milliseconds.
 pub const RECOVERY_MILLIS_MAX: u64 = 1_000;
 
-/// Most requests that wait for a recovery to end; more are denied.
+/// Maximum requests queued during recovery. Further requests are denied.
 pub const RECOVERY_REQUESTS_MAX: usize = 100_000;
 
-/// Most identifiers in one part of a report, so that a part stays far below a frame's limit.
+/// Maximum client IDs per report part, which keeps a part well below the frame limit.
 pub const REPORT_PART_MAX: usize = 1_000;
 
-/// Most identifiers that one step of any other work touches.
+/// Maximum client IDs per batch of any other work.
 pub const STEP_CLAIMS_MAX: usize = 1_000;
 
-/// Drops a few deadlines at the front that nothing waits for any more. Most waits end within
-/// milliseconds, so next to none are kept.
+/// Pops a few obsolete deadlines. Most waits end within milliseconds, so the queue stays short.
 fn skip_over<T>(deadlines: &mut std::collections::VecDeque<T>, is_over: impl Fn(&T) -> bool) {
     for _ in 0..4 {
         if deadlines.pop_front_if(|first| is_over(first)).is_none() {

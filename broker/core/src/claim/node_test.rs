@@ -1,4 +1,4 @@
-//! A node's registry, case by case. Sessions are numbers.
+//! Unit tests for the claim registry. Integers stand in for sessions.
 
 use super::*;
 use crate::claim::{GRANT_MILLIS_MAX, Holding};

@@ -1,4 +1,4 @@
-//! Claims under any order of messages, broken links, elections and time-outs.
+//! Property tests for claims under reordering, link failures, elections and timeouts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

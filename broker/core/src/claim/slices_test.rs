@@ -1,4 +1,4 @@
-//! A fleet's claims: no step touches more than a slice.
+//! Tests that large numbers of claims are processed in bounded batches.
 
 use super::*;
 use crate::types::{ClientId, ConnectionId, Millis, NodeId};

@@ -1,13 +1,13 @@
-//! A take-over under way: who has been asked to let go, and what has come of it. Pure.
+//! The state of a client ID takeover in progress. Pure.
 
 use crate::types::NodeId;
 
 use super::Claim;
 
-/// Collects the answers of those that may hold an identifier under an earlier claim.
+/// Collects responses from the nodes that may hold an earlier claim.
 #[derive(Debug)]
 pub(super) struct Taking<S> {
-    /// The claim that the identifier is taken over under.
+    /// The new claim.
     pub(super) claim: Claim,
     unanswered: Vec<NodeId>,
     cleared: Vec<NodeId>,
@@ -15,12 +15,12 @@ pub(super) struct Taking<S> {
 }
 
 impl<S> Taking<S> {
-    /// Waits for `unanswered`; `cleared` hold nothing as is known already.
+    /// Waits for the `unanswered` nodes. The `cleared` nodes are known to hold no claim.
     pub(super) const fn new(claim: Claim, unanswered: Vec<NodeId>, cleared: Vec<NodeId>) -> Self {
         Self { claim, unanswered, cleared, session: None }
     }
 
-    /// Takes an answer in; the first session wins, a second one can't be.
+    /// Records a response. At most one can contain a session.
     pub(super) fn answered(&mut self, node: NodeId, session: Option<S>) {
         if !self.is_awaited(node) {
             return;
@@ -32,22 +32,22 @@ impl<S> Taking<S> {
         }
     }
 
-    /// Goes on without the answers of these nodes; what they hold is left to a later revocation.
+    /// Stops waiting for these nodes. Their claims are revoked later.
     pub(super) fn give_up(&mut self, is_gone: impl Fn(NodeId) -> bool) {
         self.unanswered.retain(|awaited| !is_gone(*awaited));
     }
 
-    /// Whether `node` has still to answer.
+    /// Whether a response from `node` is outstanding.
     fn is_awaited(&self, node: NodeId) -> bool {
         self.unanswered.contains(&node)
     }
 
-    /// Whether nobody is waited for any more.
+    /// Whether no response is outstanding.
     pub(super) const fn is_complete(&self) -> bool {
         self.unanswered.is_empty()
     }
 
-    /// What came of it: the nodes known to have let go, and the session.
+    /// Returns the nodes that released the client ID, and the session.
     pub(super) fn finish(self) -> (Vec<NodeId>, Option<S>) {
         (self.cleared, self.session)
     }

@@ -18,7 +18,7 @@ use crate::state::{
 use crate::stored::MessageStore;
 use crate::types::NodeId;
 
-/// What the node that applied a batch should do besides answering.
+/// A side effect for the node to perform after applying a batch.
 #[derive(Debug, Clone)]
 pub enum Effect {
     /// Enforce [`ClusterState::policy`] from now on.
@@ -27,7 +27,7 @@ pub enum Effect {
     Audited {
         /// The command.
         id: EditId,
-        /// The new entries of the trail.
+        /// The new audit entries.
         entries: Vec<Arc<AuditEntry>>,
     },
     /// An edit was planned on an outdated policy: let its next attempt go first.
@@ -35,39 +35,38 @@ pub enum Effect {
         /// The edit.
         id: EditId,
     },
-    /// Tell the workers of these sessions' clients, if they are this node's, that there is
-    /// something to send.
+    /// Notify the local workers of these sessions that there are messages to send.
     SessionsReady {
         /// The sessions, each once.
         sessions: Vec<Ready>,
     },
-    /// Send a message to those who are not in the state, if its node is this one.
+    /// Deliver a message to non-durable subscribers, if it is assigned to this node.
     Live {
         /// The message, and the node.
         message: LiveMessage,
     },
-    /// Count what nobody got, if its node is this one.
+    /// Count dropped messages, if this node proposed the batch.
     Dropped {
-        /// The node that proposed it.
+        /// The proposing node.
         node: NodeId,
-        /// Its process.
+        /// Its process start time.
         start: u64,
-        /// How many.
+        /// The drop counts.
         drops: Drops,
     },
-    /// What is written from now on may be of this level.
+    /// The cluster's feature level was raised.
     FeatureLevelRaised {
         /// The level.
         level: u16,
     },
 }
 
-/// What came of a batch.
+/// The result of applying a batch.
 #[derive(Debug, Clone, Default)]
 pub struct BatchResult {
     /// One for each command, in order.
     pub outcomes: Vec<Outcome>,
-    /// Of several policy changes in one batch only the last shows here.
+    /// Side effects. Only the last policy change of a batch is listed.
     pub effects: Vec<Effect>,
 }
 
@@ -94,13 +93,13 @@ impl Default for ClusterState {
 }
 
 impl ClusterState {
-    /// The state that all begins with; seed and messages are as at [`ReplicatedState::new`].
+    /// Creates the initial state. See [`ReplicatedState::new`] for the arguments.
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self::sliced(seed, messages, state::SESSIONS_AT_ONCE)
     }
 
-    /// The same, with steps that serve so many sessions: at least one, and the same on all nodes.
+    /// Like `new`, with `at_once` sessions per batch: at least one, and equal on all nodes.
     #[must_use]
     pub fn sliced(seed: u64, messages: Arc<dyn MessageStore>, at_once: u64) -> Self {
         let mut replicated = ReplicatedState::new(seed, messages);
@@ -108,13 +107,13 @@ impl ClusterState {
         Self { replicated: Arc::new(replicated), ..Self::default() }
     }
 
-    /// Replaces the feature level, as a snapshot that is installed does.
+    /// Replaces the feature level, as when installing a snapshot.
     pub(super) fn set_feature_level(&mut self, level: u16) {
         self.feature_level = level;
         self.replicated.set_feature_level(level);
     }
 
-    /// What may be written, from [`FEATURE_LEVEL_FIRST`] on.
+    /// The cluster's feature level, at least [`FEATURE_LEVEL_FIRST`].
     #[must_use]
     pub const fn feature_level(&self) -> u16 {
         self.feature_level
@@ -150,10 +149,10 @@ impl ClusterState {
         &self.secret
     }
 
-    /// Applies one log entry. The outcome depends on the entry and on those before it alone.
+    /// Applies one log entry. The outcome depends only on this and earlier entries.
     ///
     /// # Errors
-    /// A batch that this version can't read. Nothing of it was applied; the node must stop.
+    /// This version cannot decode the batch. Nothing was applied, and the node must stop.
     pub fn apply(
         &mut self,
         log_index: u64,
@@ -200,7 +199,8 @@ impl ClusterState {
                 Command::RaiseFeatureLevel { level } => {
                     if level > self.feature_level {
                         if Feature::OwnedRecords.is_in(level) {
-                            // Snapshots of lower levels hold no serial, so nodes may differ in it.
+                            // Snapshots of lower levels omit the serial, so it may differ between
+                            // nodes.
                             self.records.policy.set_serial(log_index);
                         }
                         self.feature_level = level;
@@ -219,7 +219,7 @@ impl ClusterState {
     }
 }
 
-/// The rules that are in force at one entry of the log.
+/// The rules in effect for one log entry.
 struct EntryRules<'a> {
     log_index: u64,
     feature_level: u16,

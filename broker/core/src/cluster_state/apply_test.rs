@@ -176,7 +176,7 @@ fn a_level_that_this_broker_does_not_know_is_refused_with_both_levels_named() {
     let level = FEATURE_LEVEL_MAX + 1;
     let both = |text: String| {
         assert!(text.contains(&format!("level {level}")), "{text}");
-        assert!(text.contains(&format!("up to {FEATURE_LEVEL_MAX}: run a newer one")), "{text}");
+        assert!(text.contains(&format!("up to {FEATURE_LEVEL_MAX}: upgrade it")), "{text}");
     };
     let entry = batch(&[Command::RaiseFeatureLevel { level }]);
     both(ClusterState::default().apply(1, &entry).unwrap_err().to_string());

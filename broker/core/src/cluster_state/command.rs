@@ -1,8 +1,8 @@
-//! What can be done to the replicated state, and how it is written into a log entry. Pure.
+//! State machine commands and their encoding in Raft log entries. Pure.
 //!
-//! A log entry is a batch: `[u8 version][u64 messages max][u64 bytes max]`, then per command
-//! `[u8 kind][u32 length][body]`, little endian. Record changes are JSON, as a record may gain
-//! fields; retained changes and operations on durable sessions are postcard.
+//! A log entry is a batch: `[u8 version][u64 messages max][u64 bytes max]`, then per command `[u8
+//! kind][u32 length][body]`, little endian. Record changes are JSON, as a record may gain fields;
+//! retained changes and operations on durable sessions are postcard.
 
 use std::fmt;
 
@@ -35,81 +35,79 @@ const KIND_RECORDS: u8 = 7;
 /// Since feature level 6.
 const KIND_DELETE_RETAINED: u8 = 8;
 
-/// A change of the replicated state. Every one may be applied twice: the second time changes
-/// nothing.
+/// A change to the replicated state. All commands are idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Lead the policy from one revision to the next. Proposed below feature level 4.
+    /// Advance the policy to its next revision. Proposed below feature level 4.
     ApplyPolicy(PolicyChange),
     /// Change records of any kind and owner, and the audit trail.
     Records(Box<RecordsCommand>),
-    /// Set or take away the retained message of a topic.
+    /// Set or clear a topic's retained message.
     Retain(RetainedChange),
-    /// Take away the retained message of a topic, as its expiry would: not even a new subscriber is
-    /// told. With [`Feature::SingleRemovals`](super::Feature::SingleRemovals).
+    /// Delete a topic's retained message silently, as expiry does: not even new subscribers are
+    /// notified. Requires [`Feature::SingleRemovals`](super::Feature::SingleRemovals).
     DeleteRetained(Box<str>),
-    /// Drop retained messages that expired at this time or before, those first that expired
-    /// first.
+    /// Drop retained messages that have expired by `now`, in order of expiry.
     ExpireRetained {
         /// The proposer's clock.
         now: Millis,
-        /// Most to drop by this one command.
+        /// Maximum messages to drop.
         messages_max: u32,
     },
     /// Change durable sessions.
     Sessions(SessionBatch),
-    /// Give the cluster its secret, if it has none.
+    /// Set the cluster secret, unless it is already set.
     SetSecret(ClusterSecret),
-    /// From here on what is written may be of this level. Only proposed when every member knows it.
+    /// Raise the feature level. Proposed only when every member supports it.
     RaiseFeatureLevel {
         /// The level.
         level: u16,
     },
 }
 
-/// What became of one command, the same on every node.
+/// The result of one command, identical on every node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// The policy is at the revision that the change leads to.
+    /// The policy is at the change's target revision.
     PolicyApplied {
         /// That revision.
         revision: Revision,
     },
-    /// The change leads from another revision than the current one: compare again.
+    /// The change is based on a different revision and must be recomputed.
     PolicyConflict {
         /// The current revision.
         current: Revision,
     },
-    /// The change is wrong in itself.
+    /// The change is invalid.
     PolicyInvalid {
-        /// Why, as a sentence.
+        /// The error message.
         reason: String,
     },
-    /// The retained message is set or taken away.
+    /// The retained message was set or cleared.
     Retained,
     /// The store is full.
     RetainRefused {
-        /// Which limit, as a sentence.
+        /// A message that identifies the limit.
         reason: String,
     },
-    /// Expired messages are gone.
+    /// Expired messages were removed.
     Expired {
-        /// How many.
+        /// Number of messages removed.
         messages: u64,
     },
-    /// Operations on durable sessions are carried out, or not.
+    /// A batch of session operations was processed.
     Sessions {
-        /// What became of each, in order.
+        /// The outcome of each operation, in order.
         outcomes: Vec<OperationOutcome>,
     },
     /// The cluster has a secret: the proposed one, or an earlier one.
     SecretSet,
-    /// What may be written from here on.
+    /// The resulting feature level.
     FeatureLevel {
         /// The level: the proposed one, or a higher one.
         level: u16,
     },
-    /// The records and the trail are changed.
+    /// The records and the audit trail were updated.
     RecordsApplied {
         /// The policy's serial after the change.
         serial: u64,
@@ -118,11 +116,11 @@ pub enum Outcome {
     RecordsConflict,
 }
 
-/// Most that the retained messages may take; stamped into each batch, so that nodes whose
-/// configuration differs for a while still agree.
+/// Retained message limits. Each batch carries them, so that nodes agree even while their
+/// configurations differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetainedLimits {
-    /// Messages.
+    /// Maximum number of messages.
     pub messages_max: u64,
     /// Bytes of topics, properties and payloads.
     pub bytes_max: u64,
@@ -134,58 +132,58 @@ impl Default for RetainedLimits {
     }
 }
 
-/// A log entry's content: commands in the form in which they travel and are stored.
+/// The encoded commands of one Raft log entry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CommandBatch {
     bytes: Bytes,
 }
 
-/// The bytes hold no batch that this version can read. A node that can't apply an entry must
-/// stop: to pass over it would be to diverge from the others.
+/// A batch cannot be encoded or decoded. A node that cannot apply an entry must stop, since
+/// skipping it would make its state diverge.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// A later version wrote the batch.
     #[error(
-        "command batch has version {found}, this broker reads up to {BATCH_VERSION}: run a newer one"
+        "command batch has version {found}, this broker supports up to {BATCH_VERSION}: upgrade it"
     )]
     NewerVersion {
         /// Its version.
         found: u8,
     },
     /// A later version wrote a command in it.
-    #[error("command of unknown kind {kind}: run a newer broker")]
+    #[error("unknown command kind {kind}: upgrade this broker")]
     UnknownKind {
         /// The kind.
         kind: u8,
     },
-    /// The cluster writes what this version does not know.
+    /// This version does not support the cluster's feature level.
     #[error(
-        "the cluster is at feature level {level}, this broker knows up to {FEATURE_LEVEL_MAX}: run a \
-         newer one"
+        "the cluster is at feature level {level}, this broker supports up to {FEATURE_LEVEL_MAX}: \
+         upgrade it"
     )]
     NewerFeatureLevel {
         /// The cluster's level.
         level: u16,
     },
-    /// The bytes are not what was written.
+    /// The batch is corrupt.
     #[error("command batch is damaged: {what}")]
     Damaged {
-        /// What is wrong.
+        /// The corrupt part.
         what: &'static str,
     },
-    /// The command can't be written.
-    #[error("encode a command: {reason}")]
+    /// The command cannot be encoded.
+    #[error("cannot encode a command: {reason}")]
     Encode {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
 impl Command {
-    /// The command as one item of a batch; concatenated items make a batch's content.
+    /// Encodes the command as a batch item. A batch body is a concatenation of items.
     ///
     /// # Errors
-    /// `Encode`, which no command that came out of a packet or the admin API causes.
+    /// `Encode`, which never occurs for commands from packets or the admin API.
     pub fn encode(&self) -> Result<Bytes, CommandError> {
         let failed = |reason: String| CommandError::Encode { reason };
         let (kind, body) = match self {
@@ -235,7 +233,7 @@ impl Command {
                 .map_err(|_| CommandError::Damaged { what: "policy change" }),
             KIND_RECORDS => serde_json::from_slice(body)
                 .map(Self::Records)
-                .map_err(|_| CommandError::Damaged { what: "change of records" }),
+                .map_err(|_| CommandError::Damaged { what: "record change" }),
             KIND_RETAIN => postcard::from_bytes(body)
                 .map(Self::Retain)
                 .map_err(|_| CommandError::Damaged { what: "retained change" }),
@@ -298,10 +296,10 @@ impl CommandBatch {
         &self.bytes
     }
 
-    /// Reads the batch.
+    /// Decodes the batch.
     ///
     /// # Errors
-    /// As [`CommandError`] says, all but `Encode`.
+    /// Any [`CommandError`] except `Encode`.
     pub fn decode(&self) -> Result<(RetainedLimits, Vec<Command>), CommandError> {
         let mut bytes = self.bytes.clone();
         let damaged = |what| CommandError::Damaged { what };
@@ -314,7 +312,7 @@ impl CommandBatch {
         Ok((RetainedLimits { messages_max, bytes_max }, Self::decode_items(bytes)?))
     }
 
-    /// Reads encoded commands that stand one behind the other.
+    /// Decodes concatenated commands.
     ///
     /// # Errors
     /// As [`Self::decode`].
@@ -335,7 +333,7 @@ impl CommandBatch {
 
 impl fmt::Debug for CommandBatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Password hashes may be in it.
+        // The content may include password hashes.
         write!(f, "CommandBatch({} bytes)", self.bytes.len())
     }
 }

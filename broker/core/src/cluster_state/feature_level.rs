@@ -1,83 +1,83 @@
-//! What the members of a cluster have agreed to write. Pure.
+//! Feature levels, which keep mixed-version clusters compatible. Pure.
 //!
-//! A level names everything that may stand in log entries and snapshots, and everything that applying
-//! an entry decides otherwise than earlier versions did. The cluster's level is part of the replicated
-//! state; it rises, never falls, and only when every member knows the next one. Until then a newer
-//! broker writes what the older ones read, and applies entries as they do.
+//! A level defines the allowed content of log entries and snapshots, and how entries are applied.
+//! The cluster's level is part of the replicated state. It only increases, and only when every
+//! member supports the new level. Until then, newer brokers write the older formats and apply
+//! entries as older brokers do.
 //!
-//! [`Feature`] is the one list of these things: whoever writes or applies one asks it.
+//! [`Feature`] lists every level-dependent behaviour. Check it before writing or applying one.
 
-/// Level of a cluster that has agreed on none: what Dunlin wrote before there were levels.
+/// The initial level: the formats from before feature levels existed.
 pub const FEATURE_LEVEL_FIRST: u16 = 1;
 
-/// Highest level that this broker knows.
+/// The highest level that this broker supports.
 pub const FEATURE_LEVEL_MAX: u16 = 9;
 
-/// Something that a cluster does only once all of its members know it.
+/// A behaviour that is enabled only once all cluster members support it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
-    /// Snapshots are streams that name the level; messages of sessions are read from them.
+    /// Snapshots are streamed and record the level. Queued messages are read from them.
     StreamedSnapshots,
-    /// Messages of brokers that may not know of all sessions are matched where they are applied.
+    /// Messages from brokers with a possibly stale view of sessions are matched at apply time.
     PublishAnywhere,
-    /// A retained message on its way to a new Subscription is left out when another one has replaced
-    /// it.
+    /// A retained message for a new subscription is skipped if it has since been replaced.
     CurrentRetainedOnly,
-    /// A connection's claim stands beside what it asks of a session, and with the session: an older
-    /// connection neither takes nor ends what a newer one has.
+    /// Sessions and their operations carry a claim, so an older connection cannot take over or
+    /// discard a newer connection's session.
     Claims,
-    /// The will of a durable session reaches every topic that its user may publish to, the state of
-    /// bridges below `$SYS` included.
+    /// A durable session's will may use any topic that its user may publish to, including bridge
+    /// state topics under `$SYS`.
     BridgeStateWills,
-    /// The policy may say from when on a client's certificates are accepted. The operator asks the level itself.
+    /// The policy may set an earliest date for a client's certificates. The operator checks this
+    /// level itself.
     DatedCertificates,
     /// Records have owners and may be of any kind. The state holds the audit trail, and a user's data
     /// can be erased from it.
     OwnedRecords,
-    /// A session may belong to a user of an outside source of identity.
+    /// A session may belong to a user from an external identity provider.
     OutsideIdentities,
     /// The state holds the queues of rules and bridges.
     Feeds,
-    /// A retained message may name its publisher, behind its packet.
+    /// A retained message may record its publisher after the packet.
     RetainedAuthors,
-    /// An administrator can delete one delayed message, one Subscription of an absent client, and
-    /// one retained message unnoticed.
+    /// An administrator can delete a single delayed message, an offline client's subscription, or
+    /// (silently) a retained message.
     SingleRemovals,
     /// Brokers enforce bans. Older ones would store and ignore them.
     Bans,
-    /// A will or a delayed message on a topic of a schema waits in the state for a broker's verdict.
+    /// A will or delayed message on a schema's topic is held until a broker validates it.
     Verdicts,
-    /// The leader answers each part of a broker's report of its clients. The two agree on it by the
-    /// levels that they know.
+    /// The leader acknowledges each part of a claim report. Negotiated per link, from the levels
+    /// that both brokers support.
     PacedReports,
-    /// The state holds the wills of sessions that are in a broker's memory.
+    /// The wills of in-memory sessions are replicated.
     KeptWills,
     /// A session's queue may be longer than the number of Packet Identifiers.
     LongQueues,
     /// Snapshots leave queued messages in segment files, and peers send each other those files.
     Segments,
-    /// A message to very many sessions waits in the state, and is given to them in slices.
+    /// A message with a very large fan-out is stored once and enqueued in batches.
     Broadcasts,
-    /// Very many sessions lose their broker or end in slices, and so does a very long queue.
+    /// Large sets of sessions are detached or removed in batches, as are very long queues.
     Sweeps,
-    /// A broker answers each part of a peer's filters, and is told when it has all. The two agree on it
-    /// by the levels that they know.
+    /// A broker acknowledges each part of a peer's filter snapshot, and is notified of its end.
+    /// Negotiated per link, from the levels that both brokers support.
     PacedFilters,
-    /// A role may have rules about replay.
+    /// A role may have replay ACL rules.
     ReplayRights,
     /// The state holds streams, with the positions of their readers.
     Streams,
-    /// The state remembers the keys of messages that came by HTTP.
+    /// The state stores the idempotency keys of messages published over HTTP.
     IdempotencyKeys,
-    /// The searches for room in a group or a long queue, and for a user's delayed messages, are
-    /// bounded. Changes of the policy share a sweep.
+    /// Searches for capacity in a group or long queue, and for a user's delayed messages, are
+    /// bounded. Policy changes share one session scan.
     BoundedSearches,
     /// A stored user name may carry the ACL of its login. Older brokers would ignore it.
     LoginAcls,
 }
 
 impl Feature {
-    /// The level that it came with.
+    /// The level that introduced the feature.
     #[must_use]
     pub const fn level(self) -> u16 {
         match self {
@@ -98,7 +98,7 @@ impl Feature {
         }
     }
 
-    /// Whether a cluster of this level has it.
+    /// Whether the feature is enabled at `level`.
     #[must_use]
     pub const fn is_in(self, level: u16) -> bool {
         level >= self.level()

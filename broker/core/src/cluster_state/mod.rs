@@ -1,9 +1,9 @@
-//! The replicated state of the meta group: records, the audit trail, retained messages, durable
-//! sessions, and a secret.
+//! The Raft state machine: records, the audit trail, retained messages, durable sessions and the
+//! cluster secret.
 //!
-//! Layer: above `retained`, `shard` and the policy crate, below storage and consensus. Pure and
-//! deterministic: no clock, no randomness, no order that depends on a hash. What differs between
-//! nodes (time, limits from configuration) is stamped into the batch by its proposer.
+//! Built on `retained`, `state` and the policy crate; used by storage and consensus. Pure and
+//! deterministic: no clock, randomness or hash-dependent order. The proposer puts node-specific
+//! inputs (time, configured limits) into the batch.
 
 mod apply;
 mod command;

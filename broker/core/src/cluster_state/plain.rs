@@ -1,4 +1,4 @@
-//! Retained messages and sessions as plain values, for the exchange with other brokers' files. Pure.
+//! Retained messages and sessions as plain values, for import and export. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::stored::MessageLost;
 pub struct PlainState {
     /// Retained messages by topic.
     pub retained: BTreeMap<Arc<str>, Arc<Message>>,
-    /// Sessions, each with a Client Identifier of its own.
+    /// Sessions, with distinct client IDs.
     pub sessions: Vec<PlainSession>,
 }
 
 impl StateSnapshot {
-    /// A state to found a cluster from. `policy` must admit the sessions' users, or its next change
-    /// ends the sessions. The cluster chooses its secret and raises the feature level.
+    /// Builds a state to bootstrap a cluster. `policy` must admit the sessions' users, or its next
+    /// change removes the sessions. The cluster sets its secret and raises the feature level.
     #[must_use]
     pub fn from_plain(policy: Policy, state: &PlainState) -> Self {
         let mut retained = Sorted::default();
@@ -39,7 +39,7 @@ impl StateSnapshot {
         }
     }
 
-    /// The retained messages and sessions, in memory. Wills and delayed messages are left out.
+    /// Loads the retained messages and sessions, omitting wills and delayed messages.
     ///
     /// # Errors
     /// A queued message can't be read.

@@ -13,17 +13,17 @@ use super::apply::Effect;
 use super::command::Outcome;
 use crate::state::ReplicatedState;
 
-/// Commands that are recognised when they come again. The oldest one leaves.
+/// Number of recent commands tracked for deduplication.
 const REMEMBERED_MAX: usize = 4_096;
 
-/// A random number that names an edit through all its attempts.
+/// A random ID that identifies an edit across retries.
 pub type EditId = u64;
 
-/// Changes records and the trail together, or neither.
+/// Changes records and the audit trail atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordsCommand {
-    /// A proposer repeats a command whose answer was lost. It takes effect once.
+    /// Deduplicates a command that is retried after a lost response.
     pub id: EditId,
     /// The proposer's clock, in Unix milliseconds.
     pub time_millis: u64,
@@ -38,7 +38,7 @@ pub struct RecordsCommand {
 pub(super) struct RecordsState {
     pub(super) policy: Policy,
     pub(super) trail: Trail,
-    /// The latest commands that took effect, with the serials that they led to.
+    /// Recently applied commands, with their resulting serials.
     applied: VecDeque<(EditId, u64)>,
 }
 
@@ -65,7 +65,7 @@ impl RecordsState {
         Section { serial: policy.serial(), labels, trail, applied }
     }
 
-    /// `None` if a record is invalid, or the section is of other records.
+    /// Returns `None` if a record is invalid or the section does not match the records.
     pub(super) fn restore(records: Vec<Record>, section: Section) -> Option<Self> {
         let Section { serial, labels, trail, applied } = section;
         let labelled = (records.len() == labels.len()).then(|| records.into_iter().zip(labels))?;
@@ -106,7 +106,7 @@ impl RecordsState {
         Outcome::RecordsApplied { serial: self.policy.serial() }
     }
 
-    /// Applies the command of the levels below 4, exactly as their brokers do.
+    /// Applies the policy command of feature levels below 4, exactly as older brokers do.
     pub(super) fn apply_change(
         &mut self,
         log_index: u64,
@@ -114,7 +114,7 @@ impl RecordsState {
         state: &ReplicatedState,
     ) -> Outcome {
         if self.policy.revision() == change.to {
-            // Proposed twice, or it changes nothing.
+            // A duplicate or a no-op.
             return Outcome::PolicyApplied { revision: change.to };
         }
         match self.policy.apply(change) {
@@ -130,8 +130,8 @@ impl RecordsState {
         }
     }
 
-    /// The session of a user who is deleted or suspended ends, as nobody may act as that user any
-    /// more; one who gets the name later is not to find it.
+    /// Installs the next policy and removes the sessions of deleted or suspended users, so that a
+    /// later user with the same name cannot resume them.
     fn advance(&mut self, log_index: u64, impact: &Impact, next: Policy, state: &ReplicatedState) {
         let earlier = std::mem::replace(&mut self.policy, next);
         self.policy.set_serial(log_index);
@@ -142,7 +142,7 @@ impl RecordsState {
     }
 }
 
-/// The users that a change may shut out. Without any, no session is looked at.
+/// The users that a change may lock out. If there are none, no session is scanned.
 fn shut_out(earlier: &Policy, next: &Policy) -> Impact {
     let mut users = BTreeSet::new();
     for key in next.records().keys_changed_since(earlier.records()) {
@@ -150,7 +150,7 @@ fn shut_out(earlier: &Policy, next: &Policy) -> Impact {
             RecordKind::Settings => return Impact::Everyone,
             RecordKind::Client => {
                 let client = next.client(key.name());
-                // A new client takes its name from a user of an outside source.
+                // A new built-in user displaces an external user of the same name.
                 let is_new = earlier.client(key.name()).is_none();
                 if is_new
                     || client.is_none_or(|client| client.disabled || !client.client_ids.is_empty())

@@ -1,14 +1,14 @@
-//! The latest changes of the retained messages, for engines whose clients have just subscribed. Pure.
+//! A journal of recent retained message changes, for clients that have just subscribed. Pure.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::retained::{RetainedMessage, RetainedNote, payload_digest};
 
-/// Most changes that are remembered.
+/// Maximum number of journal entries.
 const NOTES_MAX: usize = 16_384;
 
-/// Remembers changes while somebody wants to know them.
+/// Records changes while it has a watcher.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     notes: VecDeque<RetainedNote>,
@@ -33,7 +33,7 @@ impl Journal {
         self.latest
     }
 
-    /// A topic's message is replaced, or taken away.
+    /// Records that a topic's message was replaced or cleared.
     pub(super) fn note(&mut self, topic: &Arc<str>, message: Option<&RetainedMessage>) {
         if self.watchers == 0 {
             return;
@@ -51,7 +51,7 @@ impl Journal {
         });
     }
 
-    /// Anything may have changed.
+    /// Invalidates the journal, since any topic may have changed.
     pub(super) fn forget_all(&mut self) {
         self.latest += 1;
         self.notes.clear();

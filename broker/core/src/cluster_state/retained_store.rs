@@ -1,8 +1,8 @@
-//! The retained messages, in the order of their topics. Pure; read by workers while the cluster
-//! thread writes.
+//! The retained message store, sorted by topic. Pure; workers read it while the cluster thread
+//! writes.
 //!
-//! Messages lie in chunks that are copied only when they change while a snapshot holds them, so
-//! a snapshot costs a pass over the chunks, not over the messages.
+//! Messages are stored in copy-on-write chunks, so the cost of a snapshot depends on the number of
+//! chunks, not messages.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -17,7 +17,7 @@ use crate::sorted::Sorted;
 use crate::topic;
 use crate::types::Millis;
 
-/// Most messages that [`RetainedStore::portion`] returns.
+/// Maximum messages that [`RetainedStore::portion`] returns.
 const PAGE_MESSAGES_MAX: usize = 256;
 
 /// A topic with its message.
@@ -33,10 +33,10 @@ impl Item {
     }
 }
 
-/// How much is retained.
+/// The size of the retained store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetainedTotals {
-    /// Messages, expired ones that were not dropped yet included.
+    /// Number of messages, including expired ones not yet removed.
     pub messages: u64,
     /// Bytes of topics, properties and payloads.
     pub bytes: u64,
@@ -45,13 +45,13 @@ pub struct RetainedTotals {
 /// Why a message is not retained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RetainedRefusal {
-    /// There are as many as there may be.
+    /// The message limit is reached.
     #[error("{max} messages are retained already: raise retained.messagesMax or clear some")]
     Messages {
         /// The limit.
         max: u64,
     },
-    /// They take as many bytes as they may.
+    /// The byte limit is reached.
     #[error("retained messages may take {max} bytes: raise retained.bytesMax or clear some")]
     Bytes {
         /// The limit.
@@ -63,7 +63,7 @@ pub enum RetainedRefusal {
 pub(super) struct Content {
     by_topic: Sorted<Item>,
     totals: RetainedTotals,
-    /// Messages that expire, by when.
+    /// Messages that expire, ordered by expiry time.
     expiring: BTreeSet<(Millis, Arc<str>)>,
     journal: Journal,
 }
@@ -75,7 +75,7 @@ pub struct RetainedStore {
 }
 
 impl RetainedStore {
-    /// How much is retained.
+    /// The size of the store.
     #[must_use]
     pub fn totals(&self) -> RetainedTotals {
         self.read().totals
@@ -88,8 +88,8 @@ impl RetainedStore {
         content.item(topic).map(|item| Arc::clone(&item.message))
     }
 
-    /// The next few messages behind a topic, expired or not; none after the last one. Messages that
-    /// can't match the filter may be left out.
+    /// The next page of messages after a topic, including expired ones; empty at the end. Messages
+    /// that cannot match the filter may be omitted.
     #[must_use]
     pub fn portion(&self, filter: Option<&str>, after: Option<&str>) -> Vec<Arc<RetainedMessage>> {
         let (content, prefix) = (self.read(), filter.map_or("", literal_prefix));
@@ -133,7 +133,7 @@ impl RetainedStore {
         std::mem::replace(&mut *now, content)
     }
 
-    /// Holds the messages for a batch of changes; readers wait until it is dropped.
+    /// Starts a batch of changes. Readers block until the writer is dropped.
     pub(super) fn begin(&self) -> RetainedWriter<'_> {
         RetainedWriter { content: None, store: self }
     }
@@ -147,7 +147,7 @@ impl RetainedStore {
     }
 }
 
-/// Changes of one batch; takes the lock with the first of them.
+/// Writes one batch. The first change acquires the lock.
 pub(super) struct RetainedWriter<'a> {
     store: &'a RetainedStore,
     content: Option<RwLockWriteGuard<'a, Content>>,
@@ -158,8 +158,7 @@ impl RetainedWriter<'_> {
         self.content.get_or_insert_with(|| self.store.write())
     }
 
-    /// Sets or takes away one message. A message that replaces one of its size or more always
-    /// fits.
+    /// Sets or clears a message. A replacement that is no larger always fits.
     pub(super) fn apply(
         &mut self,
         change: RetainedChange,
@@ -179,13 +178,13 @@ impl RetainedWriter<'_> {
         Ok(())
     }
 
-    /// Takes away one message, and leaves no note for new subscribers.
+    /// Deletes a message without a journal entry for new subscribers.
     pub(super) fn delete(&mut self, topic: &str) -> Outcome {
         self.content().remove(topic);
         Outcome::Retained
     }
 
-    /// Whether the message is what its topic retains.
+    /// Whether this is the topic's current retained message.
     pub(super) fn holds(&self, message: &RetainedMessage) -> bool {
         match &self.content {
             Some(content) => content.holds(message),
@@ -193,7 +192,7 @@ impl RetainedWriter<'_> {
         }
     }
 
-    /// Drops what expired at `now` or before, at most so many; returns how many.
+    /// Drops up to `messages_max` messages that have expired by `now`, and returns the count.
     pub(super) fn expire(&mut self, now: Millis, messages_max: u32) -> u64 {
         let content = self.content();
         let mut dropped = 0;
@@ -224,7 +223,7 @@ impl Content {
         Ok(())
     }
 
-    /// The items behind `after` whose topics start with `prefix`.
+    /// The items following `after` whose topics start with `prefix`.
     fn items<'a>(
         &'a self,
         prefix: &'a str,
@@ -320,8 +319,8 @@ impl RetainedSource for RetainedStore {
     }
 }
 
-/// What every topic that matches the filter starts with. `a/b/#` matches `a/b` too, so the
-/// separator before a `#` is not part of it.
+/// The common prefix of all topics that match the filter. `a/b/#` also matches `a/b`, so the
+/// separator before `#` is excluded.
 fn literal_prefix(filter: &str) -> &str {
     match filter.find(['+', '#']) {
         None => filter,

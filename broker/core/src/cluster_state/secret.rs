@@ -1,4 +1,4 @@
-//! A secret that all nodes of a cluster have, and nobody else. Pure: it is given.
+//! The secret shared by all nodes of a cluster. Pure: the caller generates it.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -6,8 +6,7 @@ use std::sync::{Arc, OnceLock};
 /// Length of the secret, in bytes.
 pub const CLUSTER_SECRET_BYTES: usize = 32;
 
-/// What no client can know or foresee, the same on every node as long as the cluster lives. Never
-/// shown by `Debug`.
+/// An unpredictable key, identical on all nodes for the cluster's lifetime. `Debug` hides it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ClusterSecret(pub [u8; CLUSTER_SECRET_BYTES]);
 
@@ -25,6 +24,5 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// The secret as other threads read it: nothing until the first one is committed, and that one from
-/// then on.
+/// The secret as seen by other threads. Set once, when the first secret is committed.
 pub type SharedSecret = Arc<OnceLock<ClusterSecret>>;

@@ -1,16 +1,16 @@
-//! The whole replicated state as bytes, written and read in order, never in memory as a whole. Pure.
+//! Streaming encoding and decoding of Raft snapshots, which are never fully in memory. Pure.
 //!
 //! Layout, little endian: `[u8 version][u16 feature level][u8 number of secrets, 0 or 1][secret]
 //! [u32 length][policy records as JSON][u64 messages]`, then per message `[u32 length][topic and
-//! message as postcard]`, then the durable sessions in a layout of their own. Version 3 has no feature
-//! level and another layout of the sessions; it is written while the level is 1, as then members may
-//! know no other. Version 2 had no secret and no delayed messages with the sessions, version 1 no
-//! sessions.
+//! message as postcard]`, then the durable sessions in their own layout. Version 3 has no feature
+//! level and a different session layout; it is written at level 1, where members may support no
+//! other. Version 2 had no secret or delayed messages, and version 1 no sessions.
 //!
-//! From feature level 4 on, `[u32 length][owners, serial and audit trail as JSON]` follows the records.
+//! From feature level 4, `[u32 length][owners, serial and audit trail as JSON]` follows the
+//! records.
 //!
-//! Version 5 is for a node's own disk, from level 7 on. Its queues have links to messages in segments.
-//! A backup contains its messages, and stays version 4.
+//! Version 5 is for a node's own disk, from level 7. Its queues link to messages in segments. A
+//! backup embeds its messages, and remains version 4.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -35,13 +35,13 @@ use crate::stored::{Block, FileRange, RangeReader, Sink, Source};
 /// Newest version of the layout.
 const VERSION: u8 = 5;
 
-/// The newest one that contains its messages.
+/// The newest version that embeds its messages.
 const WHOLE_VERSION: u8 = 4;
 
-/// The one that is written at the first feature level.
+/// The version written at the first feature level.
 const FIRST_LEVEL_VERSION: u8 = 3;
 
-/// The state as of one moment: cheap to take, expensive to write, so that another thread can.
+/// A point-in-time copy of the state. Cheap to take; another thread can do the slow writing.
 #[derive(Debug, Clone)]
 pub struct StateSnapshot {
     pub(super) records: RecordsState,
@@ -61,36 +61,34 @@ pub struct PreparedState {
     feature_level: u16,
 }
 
-/// The bytes hold no state that this version can read.
+/// A snapshot cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// A later version wrote them.
-    #[error(
-        "state snapshot has version {found}, this broker reads up to {VERSION}: run a newer one"
-    )]
+    /// A newer version wrote the snapshot.
+    #[error("state snapshot has version {found}, this broker supports up to {VERSION}: upgrade it")]
     NewerVersion {
         /// Its version.
         found: u8,
     },
-    /// The cluster writes what this version does not know.
+    /// This version does not support the cluster's feature level.
     #[error(
-        "the cluster is at feature level {level}, this broker knows up to {FEATURE_LEVEL_MAX}: run a \
-         newer one"
+        "the cluster is at feature level {level}, this broker supports up to {FEATURE_LEVEL_MAX}: \
+         upgrade it"
     )]
     NewerFeatureLevel {
         /// The cluster's level.
         level: u16,
     },
-    /// They are not what was written.
+    /// The snapshot is corrupt.
     #[error("state snapshot is damaged: {what}")]
     Damaged {
-        /// What is wrong.
+        /// The corrupt part.
         what: &'static str,
     },
     /// The state can't be written.
-    #[error("write the state")]
+    #[error("cannot write the state snapshot")]
     Write {
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
@@ -108,19 +106,19 @@ impl ClusterState {
         }
     }
 
-    /// Replaces the state by a snapshot's. Readers of [`ClusterState::retained`],
-    /// [`ClusterState::sessions`] and [`ClusterState::secret`] go on with the same stores.
+    /// Installs a snapshot. Existing handles from [`ClusterState::retained`],
+    /// [`ClusterState::replicated`] and [`ClusterState::secret`] stay valid.
     pub fn install(&mut self, snapshot: StateSnapshot) {
         self.swap(snapshot.prepare(self.replicated()));
     }
 
-    /// The short second half of [`Self::install`]. It returns the earlier state.
+    /// The fast second phase of [`Self::install`]. Returns the previous state.
     pub fn swap(&mut self, snapshot: PreparedState) -> Garbage {
         let retained = self.retained().swap(snapshot.retained);
         let sessions = self.replicated().swap(snapshot.sessions);
         let earlier = std::mem::replace(&mut self.records, snapshot.records);
         if !Feature::OwnedRecords.is_in(snapshot.feature_level) {
-            // It holds no serial. This one is above the last, and below the next log index.
+            // The snapshot has no serial. Use one above the last and below the next log index.
             self.records.policy.set_serial(earlier.policy.serial() + 1);
         }
         self.set_feature_level(snapshot.feature_level);
@@ -132,7 +130,7 @@ impl ClusterState {
 }
 
 impl StateSnapshot {
-    /// The long first half of [`ClusterState::install`], for any thread. `store` is that state's.
+    /// The slow first phase of [`ClusterState::install`] into `store`. May run on any thread.
     #[must_use]
     pub fn prepare(self, store: &ReplicatedState) -> PreparedState {
         let Self { records, retained, sessions, secret, feature_level } = self;
@@ -148,14 +146,14 @@ impl StateSnapshot {
         self.write_to(&mut Sink::new(out)).map_err(|source| SnapshotError::Write { source })
     }
 
-    /// Has [`Self::write`] wait for a peer's copy where a stream is damaged.
+    /// Makes [`Self::write`] wait for a peer to repair damaged stream chunks.
     #[must_use]
     pub fn with_repairs(mut self, repairs: Arc<dyn AwaitRepair>) -> Self {
         self.sessions.streams.repairs = Some(repairs);
         self
     }
 
-    /// Reads what streams have in these segments. No later snapshot links to the damaged chunks.
+    /// Verifies the stream chunks in these segments. Later snapshots do not link to damaged ones.
     pub fn check_streams(&self, segments: &BTreeSet<u64>) {
         self.sessions.streams.check(segments);
     }
@@ -166,8 +164,8 @@ impl StateSnapshot {
         Feature::Segments.is_in(self.feature_level)
     }
 
-    /// Writes the state for a node's own disk, and gives the blocks of its messages. Links lead
-    /// nowhere unless the caller makes these blocks durable, while this snapshot lives.
+    /// Writes a snapshot for the local disk, and returns its message blocks. The caller must
+    /// persist the blocks before dropping this snapshot, or the links will dangle.
     ///
     /// # Errors
     /// `out` fails, or a message can't be read.
@@ -204,7 +202,7 @@ impl StateSnapshot {
         }
     }
 
-    /// Reads what [`StateSnapshot::write`] wrote. Messages of sessions stay in the file.
+    /// Reads the output of [`StateSnapshot::write`]. Queued messages stay in the file.
     ///
     /// # Errors
     /// `NewerVersion`, `Damaged`.
@@ -220,7 +218,7 @@ impl StateSnapshot {
         Ok(content.read(0, 1)? == [VERSION])
     }
 
-    /// Reads a state with links into the blocks that [`Self::write_local`] gave.
+    /// Reads a snapshot that links to the blocks returned by [`Self::write_local`].
     ///
     /// # Errors
     /// As [`Self::read`].
@@ -243,7 +241,7 @@ impl StateSnapshot {
             return Err(SnapshotError::NewerFeatureLevel { level: feature_level });
         }
         if source.has_links() != (version > WHOLE_VERSION) {
-            return Err(damaged("it lacks its segments"));
+            return Err(damaged("segments are missing"));
         }
         let secret = match version {
             ..3 => None,
@@ -267,7 +265,7 @@ impl StateSnapshot {
         let sessions = sessions.ok_or_else(|| damaged("session"))?;
         match left {
             0 => Ok(Self { records, retained, sessions, secret, feature_level }),
-            _ => Err(damaged("bytes behind the last session")),
+            _ => Err(damaged("trailing bytes after the last session")),
         }
     }
 }
@@ -317,7 +315,7 @@ fn read_retained(reader: &mut RangeReader<'_>) -> Result<Sorted<Item>, SnapshotE
             reader.take_part().ok_or_else(|| damaged("message"))?;
         let item = Item { topic: Arc::from(topic), message: Arc::new(message) };
         if retained.last().is_some_and(|last| last.topic >= item.topic) {
-            return Err(damaged("order of the topics"));
+            return Err(damaged("topics are out of order"));
         }
         retained.push(item);
     }

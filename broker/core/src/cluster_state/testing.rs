@@ -1,4 +1,4 @@
-//! States as bytes, for tests.
+//! Test helpers that serialise the state.
 
 use std::sync::Arc;
 

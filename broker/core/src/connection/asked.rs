@@ -1,4 +1,4 @@
-//! What a source of identity has said about the topics of one connection. Pure.
+//! A per-connection cache of an identity provider's topic authorisation decisions. Pure.
 
 use std::collections::HashMap;
 
@@ -7,32 +7,32 @@ use broker_policy::{Action, Authorizer, Grants};
 
 use crate::types::Millis;
 
-/// The memory of one connection's answers. Beyond it they are dropped, and asked for again.
+/// Cache size limit per connection. On overflow, decisions are dropped and requested again.
 const BYTES_MAX: usize = 32 * 1024;
 
-/// What an answer counts for, beside its topic.
+/// Overhead per decision, excluding its topic.
 const ANSWER_BYTES: usize = 48;
 
-/// A source's answer about one topic or filter.
+/// An identity provider's decision on one topic or filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicAnswer {
     /// The topic or filter.
     pub topic: Box<str>,
-    /// The answer.
+    /// Whether access is allowed.
     pub is_allowed: bool,
-    /// When it ends. It counts for what has waited for it in any case.
+    /// Expiry time. The decision always applies to the operation that requested it.
     pub until: Millis,
 }
 
-/// The answers of one connection, and its open questions: one for each direction.
+/// A connection's cached decisions and pending requests (one per direction).
 #[derive(Debug, Default)]
 pub(crate) struct Asked {
-    /// They answer every question at once.
+    /// Permissions granted at login, which make requests unnecessary.
     grants: Option<Grants>,
     /// By action.
     answers: [HashMap<Box<str>, (bool, Millis)>; Action::ALL.len()],
     bytes: usize,
-    /// A message for the client waits for an answer.
+    /// Whether an outgoing message awaits a decision.
     holds_delivery: bool,
 }
 
@@ -41,7 +41,7 @@ impl Asked {
         Self { grants, ..Self::default() }
     }
 
-    /// The answer that holds at `now`.
+    /// The decision that is valid at `now`.
     pub(crate) fn answer(
         &self,
         now: Millis,
@@ -72,7 +72,7 @@ impl Asked {
             || real.is_some_and(|it| client.is_asked(Action::Subscribe, it) && refuses(it))
     }
 
-    /// Keeps the answers to a question, and closes it.
+    /// Caches the decisions and completes the pending request.
     pub(crate) fn learn(&mut self, now: Millis, action: Action, answers: Vec<TopicAnswer>) {
         self.holds_delivery &= action != Action::Receive;
         if self.bytes > BYTES_MAX {

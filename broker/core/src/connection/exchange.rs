@@ -1,26 +1,26 @@
-//! How far an exchange of AUTH packets has come. Pure. Spec: MQTT 5.0 section 4.12.
+//! The state of an enhanced authentication (AUTH) exchange. Pure. Spec: MQTT 5.0 section 4.12.
 
 use std::sync::Arc;
 
 use broker_policy::Policy;
 
-/// Extended authentication of one connection.
+/// Enhanced authentication of one connection.
 #[derive(Debug)]
 pub(crate) struct Exchange {
-    /// Authentication Method of CONNECT, which holds for the connection's life.
+    /// The Authentication Method from CONNECT, fixed for the connection's lifetime.
     pub(crate) method: Arc<str>,
     pub(crate) step: ExchangeStep,
     /// The policy that the latest exchange began under.
     pub(crate) policy: Arc<Policy>,
 }
 
-/// Whose turn it is.
+/// The party that must act next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExchangeStep {
-    /// No exchange goes on.
+    /// No exchange is in progress.
     Idle,
-    /// The driver's.
+    /// Waiting for the driver.
     Driver,
-    /// The client's.
+    /// Waiting for the client.
     Client,
 }

@@ -1,4 +1,4 @@
-//! What waits for the hooks of extensions, connection by connection. Pure.
+//! Per-connection state of packets and deliveries that await extension hooks. Pure.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::hooks::{Interest, Ruling};
 use crate::router::Message;
 use crate::types::{ConnectionId, Millis, PacketId, SubscriptionId};
 
-/// The reasons that one connection keeps for answers that are still to be sent. The oldest goes.
+/// Maximum Reason Strings per connection for unsent responses. The oldest is evicted.
 const REMARKS_MAX: usize = 16;
 /// Bounds the copies of a large message with many receivers. Further receivers wait.
 const SHOWN_BYTES_MAX: usize = 32 << 20;
@@ -19,50 +19,50 @@ const SHOWN_BYTES_MAX: usize = 32 << 20;
 pub(crate) struct Hooked {
     pub(crate) interest: Interest,
     pub(crate) clients: HashMap<ConnectionSlot, HookedClient>,
-    /// The connections whose first held message has not been shown to the hooks yet, each once.
+    /// Connections whose first held message has not been passed to the hooks, without duplicates.
     pub(crate) ready: VecDeque<ConnectionId>,
     /// The held messages of all connections.
     pub(crate) held: usize,
-    /// The bytes of those that the hooks have a copy of, until they rule.
+    /// Bytes of held messages that were copied for pending hook calls.
     pub(crate) shown_bytes: usize,
-    /// When the last of them came.
+    /// When the latest held message arrived.
     pub(crate) now: Millis,
-    /// The work for held messages since the last round of turns.
+    /// Work spent on held messages since the last scheduling round.
     pub(crate) steps: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct HookedClient {
-    /// The rulings on the blocked packet so far: one for a message, and one for each filter.
+    /// Hook results for the blocked packet so far: one per message or filter.
     pub(crate) rulings: Vec<Ruling>,
-    /// What the schemas have made of it.
+    /// The schema validation result of the blocked packet.
     pub(crate) decision: Option<Box<Decision>>,
-    /// Messages for the client, in order. They have their place in its window already.
+    /// Outgoing messages, in order. They already occupy the client's in-flight window.
     pub(crate) held: VecDeque<Held>,
     /// Its share of [`Hooked::shown_bytes`].
     pub(crate) shown_bytes: usize,
-    /// The Reason Strings of answers, by Packet Identifier. CONNACK and DISCONNECT have none.
+    /// Reason Strings for responses, by Packet Identifier (`None` for CONNACK and DISCONNECT).
     remarks: VecDeque<(Option<PacketId>, String)>,
 }
 
-/// A message on its way to one client.
+/// An outgoing message that is held for a hook.
 #[derive(Debug)]
 pub(crate) struct Held {
     pub(crate) message: Arc<Message>,
     pub(crate) header: PublishHeader,
     pub(crate) ids: Box<[SubscriptionId]>,
     pub(crate) share: Option<Arc<str>>,
-    /// Whether a hook wants it. Otherwise it only keeps its place.
+    /// Whether a hook applies. Otherwise the message is held only to preserve order.
     pub(crate) is_hooked: bool,
 }
 
 impl Hooked {
-    /// Whether a held message can be shown to the hooks now.
+    /// Whether a held message can be passed to the hooks now.
     pub(crate) fn has_ready(&self) -> bool {
         !self.ready.is_empty() && self.shown_bytes < SHOWN_BYTES_MAX
     }
 
-    /// Notes the bytes that the hooks have of a connection's first message.
+    /// Records the size of the hooks' copy of a connection's first held message.
     pub(crate) fn set_shown(&mut self, slot: ConnectionSlot, bytes: usize) {
         if let Some(client) = self.clients.get_mut(&slot) {
             self.shown_bytes += bytes;
@@ -72,7 +72,7 @@ impl Hooked {
 }
 
 impl Held {
-    /// What it counts for in its connection's output.
+    /// The bytes charged to the connection's output.
     pub(crate) fn bytes(&self) -> u32 {
         (self.message.bytes() + size_of::<Self>()) as u32
     }
@@ -94,7 +94,7 @@ impl Connections {
         self.hooked.as_ref().is_some_and(|hooked| hook(&hooked.interest))
     }
 
-    /// Has the answer with this Packet Identifier give this reason.
+    /// Sets the Reason String of the response with this Packet Identifier.
     pub(crate) fn remark(&mut self, slot: ConnectionSlot, answer: Option<PacketId>, text: &str) {
         let remarks = &mut self.hooked_client(slot).remarks;
         remarks.truncate(REMARKS_MAX - 1);

@@ -1,4 +1,4 @@
-//! Network Connections: what ends with them. Pure.
+//! Per-connection state, and the engine's connection table. Pure.
 
 mod asked;
 mod exchange;
@@ -37,7 +37,7 @@ use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 /// Index of a connection in its engine.
 pub(crate) type ConnectionSlot = u32;
 
-/// What the client asked for in CONNECT, until the session is there.
+/// The CONNECT parameters, stored until the session is established.
 #[derive(Debug)]
 pub(crate) struct PendingConnect {
     pub(crate) client_id: ClientId,
@@ -48,22 +48,22 @@ pub(crate) struct PendingConnect {
     pub(crate) wants_response_information: bool,
     /// Whether a bridge asks for the cluster's random identity.
     pub(crate) wants_site: bool,
-    /// As asked; `None` where 3.1.1 or the client says nothing.
+    /// The requested Session Expiry Interval.
     pub(crate) session_expiry_seconds: u32,
     pub(crate) will: Option<Box<Will>>,
     /// The policy that the client is checked against.
     pub(crate) policy: Arc<broker_policy::Policy>,
-    /// The User Name of CONNECT, which nothing has proved.
+    /// The unverified User Name from CONNECT.
     pub(crate) given_username: Option<Arc<str>>,
     pub(crate) identity: Option<Identity>,
     pub(crate) session_present: bool,
-    /// CONNACK waits until the state has its will, or has dropped an earlier one.
+    /// CONNACK waits until the replicated state has stored the will or dropped an earlier one.
     pub(crate) awaits_will: bool,
     /// Authentication Data for CONNACK, after an exchange.
     pub(crate) authentication_data: Option<Box<[u8]>>,
 }
 
-/// Who a client proved to be.
+/// A client's authenticated identity.
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) username: Option<Arc<str>>,
@@ -82,38 +82,38 @@ pub(crate) struct Will {
     pub(crate) keeper: Keeper,
 }
 
-/// Who publishes the will of a session in memory.
+/// The component that publishes an in-memory session's will.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keeper {
-    /// The engine, which alone has it.
+    /// The engine, which has the only copy.
     Engine,
-    /// Nobody yet: the state is asked to keep it, and CONNACK waits.
+    /// Undecided: the will is being replicated, and CONNACK waits.
     Asked,
     /// The replicated state.
     State,
 }
 
-/// How far a connection has come.
+/// A connection's lifecycle stage.
 #[derive(Debug)]
 pub(crate) enum Stage {
-    /// Nothing or half a CONNECT has arrived.
+    /// No complete CONNECT has arrived.
     AwaitConnect,
-    /// The driver checks who it is.
+    /// The driver is authenticating the client.
     Authenticating(Box<PendingConnect>),
-    /// The driver asks for the Client Identifier.
+    /// The driver is claiming the client ID.
     Claiming(Box<PendingConnect>),
-    /// The replicated state gives the session to this connection.
+    /// The replicated state is attaching the session to this connection.
     Attaching(Box<PendingConnect>),
     /// The session is attached; peers do not yet know its filters.
     Settling(Box<PendingConnect>),
     /// CONNACK is sent.
     Open,
-    /// The driver closes it.
+    /// The driver is closing the connection.
     Closing,
 }
 
 impl Stage {
-    /// The CONNECT that waits for its answer.
+    /// The CONNECT that awaits its CONNACK.
     pub(crate) fn pending(&self) -> Option<&PendingConnect> {
         match self {
             Self::Authenticating(pending)
@@ -125,13 +125,13 @@ impl Stage {
     }
 }
 
-/// The PUBLISH packets of a connection. Packed, since every idle connection has them.
+/// A connection's PUBLISH counters. Packed to keep idle connections small.
 #[derive(Debug, Clone, Copy, Default)]
 #[repr(Rust, packed(4))]
 pub(crate) struct MessageCounts {
     pub(crate) received: u64,
     pub(crate) sent: u64,
-    /// Those that were not sent, as they are larger than the client accepts.
+    /// Messages dropped for exceeding the client's Maximum Packet Size.
     pub(crate) too_large: u32,
 }
 
@@ -145,13 +145,13 @@ pub(crate) struct Connection {
     pub(crate) stage: Stage,
     pub(crate) session: Option<SessionSlot>,
     pub(crate) output: Output,
-    /// Whether it stands in the list of touched ones.
+    /// Whether it is in the list of touched connections.
     pub(crate) is_touched: bool,
     /// Adding a reason pauses the input before the next packet. `Engine::resume` removes one.
     pub(crate) pauses: Pauses,
     /// Whether a pause has taken effect: the driver has stopped reading, and expects `Effect::Resume`.
     pub(crate) is_paused: bool,
-    /// A packet that has not arrived whole, or what arrived while paused.
+    /// A partial packet, or input received while paused.
     pub(crate) input: Vec<u8>,
     pub(crate) last_received: Millis,
     pub(crate) counts: MessageCounts,
@@ -165,7 +165,7 @@ pub(crate) struct Connection {
     pub(crate) send_window: u16,
     /// `None` until the client sets one.
     pub(crate) topic_aliases: Option<Box<TopicAliases>>,
-    /// `None` for a client that takes none.
+    /// `None` if the client accepts no Topic Aliases.
     pub(crate) outbound_aliases: Option<Box<OutboundAliases>>,
     pub(crate) pending_acks: Option<Box<PendingAcks>>,
     /// Stamps of routes that the client may publish to, latest first.
@@ -173,22 +173,22 @@ pub(crate) struct Connection {
     pub(crate) rate_limit: Option<Box<RateLimit>>,
     /// When a pause for [`PauseReason::RateLimit`] ends.
     pub(crate) rate_limited_until: Millis,
-    /// Bytes published since memory is scarce, in the current interval.
+    /// Bytes published under memory pressure in the current interval.
     pub(crate) pressed_bytes: u32,
     pub(crate) certificate_name: Option<Arc<str>>,
-    /// From when on that certificate is valid, in Unix seconds.
+    /// Start of the certificate's validity, in Unix seconds.
     pub(crate) certificate_valid_from: u64,
     /// The listener's number.
     pub(crate) listener: u8,
-    /// What CONNECT is to be refused with.
+    /// The reason code with which to reject CONNECT.
     pub(crate) refusal: Option<ReasonCode>,
     /// `None` for a client whose CONNECT named no Authentication Method.
     pub(crate) exchange: Option<Box<Exchange>>,
-    /// `None` unless the client's source of identity decides about topics.
+    /// `None` unless the client's identity provider authorises topics.
     pub(crate) asked: Option<Box<Asked>>,
     /// The bytes of messages that wait for a hook before they join `output`.
     pub(crate) held_bytes: u32,
-    /// When its entry in the timers is due.
+    /// The deadline of its timer entry.
     pub(crate) timer_at: Millis,
 }
 
@@ -231,7 +231,7 @@ impl Connection {
         }
     }
 
-    /// The bytes that the client has yet to take.
+    /// Outgoing bytes not yet written to the client.
     #[inline]
     pub(crate) fn owed_bytes(&self) -> usize {
         self.output.len() + self.held_bytes as usize
@@ -256,7 +256,7 @@ impl Connection {
     }
 }
 
-/// What it takes to write a packet for a client.
+/// The context for writing a packet to a client.
 #[derive(Debug)]
 pub(crate) struct Outlet<'a> {
     pub(crate) version: ProtocolVersion,
@@ -264,7 +264,7 @@ pub(crate) struct Outlet<'a> {
     pub(crate) listener: u8,
     /// The client's Maximum Packet Size.
     pub(crate) packet_bytes_max: u32,
-    /// The aliases of topics sent to it, if it takes any.
+    /// Outbound Topic Aliases, if the client accepts any.
     pub(crate) aliases: Option<&'a mut OutboundAliases>,
     pub(crate) counts: &'a mut MessageCounts,
     /// The buffer to append to.
@@ -278,19 +278,19 @@ pub(crate) struct Connections {
     /// The clients' addresses and ports, by slot.
     addresses: Vec<Option<(IpAddr, u16)>>,
     generation: u32,
-    /// The slot at which [`Self::not_closing`] goes on.
+    /// The slot at which [`Self::not_closing`] resumes.
     drained_to: usize,
     buffered: RollingSums<1>,
     waiting: RollingSums<2>,
     pub(crate) touched: Vec<ConnectionId>,
     pub(crate) pool: BufferPool,
-    /// `None` while nobody looks. They are here because every step of the engine can reach this.
+    /// `None` without active taps. Stored here so that every engine stage can reach them.
     pub(crate) taps: Option<Box<Taps>>,
     /// `None` until the engine first has extensions. It is here for the same reason.
     pub(crate) hooked: Option<Box<Hooked>>,
 }
 
-/// The slot that an identifier names.
+/// The slot encoded in a connection ID.
 pub(crate) const fn slot_of(id: ConnectionId) -> ConnectionSlot {
     id.0 as u32
 }
@@ -356,7 +356,7 @@ impl Connections {
         Some(connection)
     }
 
-    /// The way out to a client; its connection counts as touched.
+    /// Returns a client's output, and marks its connection as touched.
     #[inline]
     pub(crate) fn outlet(&mut self, slot: ConnectionSlot) -> Option<Outlet<'_>> {
         let connection = self.slots.get_mut(slot as usize)?;
@@ -374,7 +374,7 @@ impl Connections {
         })
     }
 
-    /// Notes that output is written; gives how much is left.
+    /// Marks output as written, and returns the remaining bytes.
     pub(crate) fn consume(&mut self, id: ConnectionId, bytes: usize) -> usize {
         let Some(connection) = self.slots.get_mut(slot_of(id) as usize) else { return 0 };
         if connection.id != id {
@@ -384,13 +384,13 @@ impl Connections {
         connection.output.len()
     }
 
-    /// Bytes in buffers of connections. Of very many, each call reads a part anew.
+    /// Bytes in connection buffers. With very many connections, each call recounts only some.
     pub(crate) fn buffered_bytes(&mut self) -> u64 {
         let bytes = |state: &Connection| [(state.input.capacity() + state.owed_bytes()) as u64];
         self.buffered.renew(&self.slots, bytes)[0]
     }
 
-    /// Packets that wait to be written, and their bytes. They are read in the same way.
+    /// Unwritten packets and their bytes, counted incrementally in the same way.
     pub(crate) fn waiting(&mut self) -> (u64, u64) {
         let waiting = |state: &Connection| match state.output.len() {
             0 => [0, 0],
@@ -399,8 +399,8 @@ impl Connections {
         self.waiting.renew(&self.slots, waiting).into()
     }
 
-    /// At most so many connections that are not about to be closed. It goes on behind the last ones, so
-    /// a drain doesn't walk the emptied slots again and again.
+    /// Up to `count_max` connections that are not closing. Resumes after the previous call, so a
+    /// drain does not rescan emptied slots.
     pub(crate) fn not_closing(&mut self, count_max: usize) -> Vec<ConnectionId> {
         let slots = (self.drained_to..self.slot_count()).chain(0..self.drained_to);
         let all = slots.filter_map(|slot| self.slots.get(slot)).take(self.len());

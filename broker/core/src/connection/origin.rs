@@ -1,15 +1,15 @@
-//! Where a client comes from, and what it proved. Pure data.
+//! A connection's origin and authentication method. Pure data.
 
 use std::sync::Arc;
 
 use crate::codec::ReasonCode;
 
-/// What the driver knows of a Network Connection before its first byte.
+/// Connection details available before the first MQTT byte.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConnectionOrigin {
     /// Name found in a verified client certificate; `None` without one.
     pub certificate_name: Option<Arc<str>>,
-    /// From when on that certificate is valid, in Unix seconds.
+    /// Start of the certificate's validity, in Unix seconds.
     pub certificate_valid_from: u64,
     /// Number of its listener, in [`EngineConfig::listener_rates`](crate::engine::EngineConfig).
     pub listener: u8,
@@ -17,16 +17,16 @@ pub struct ConnectionOrigin {
     pub refusal: Option<ReasonCode>,
 }
 
-/// What a client proved its identity with.
+/// The method by which a client authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuthProof {
-    /// The password of the record.
+    /// A built-in user's password.
     Password,
-    /// Knowledge of the password, in an exchange.
+    /// An enhanced authentication exchange based on the password.
     Exchange,
     /// A client certificate.
     Certificate,
-    /// A password or token that a source of identity has checked.
+    /// A password or token verified by an identity provider.
     Source,
     /// Nothing: an anonymous client.
     None,

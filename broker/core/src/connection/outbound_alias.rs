@@ -5,22 +5,22 @@ use std::sync::Arc;
 
 use crate::codec::TopicAlias;
 
-/// The property costs three bytes, so a topic of no more has nothing to gain.
+/// The property costs three bytes, so shorter topics gain nothing from an alias.
 const TOPIC_BYTES_MIN: usize = 4;
-/// Bounds what the aliases of a connection hold in memory.
+/// Bounds the memory of a connection's aliases.
 const TOPIC_BYTES_MAX: usize = 1024;
 
-/// A connection's aliases; they end with it.
+/// A connection's outbound aliases.
 ///
-/// A topic gets one when it is first sent. When all are taken, those that were not used for a round
-/// go to new topics: each topic without alias moves the round on by one.
+/// A topic gets an alias when first sent. Once all are in use, they are reassigned by the clock
+/// algorithm: each topic without an alias advances the hand by one.
 #[derive(Debug)]
 pub(crate) struct OutboundAliases {
     maximum: u16,
     aliases: HashMap<Arc<str>, u16>,
     /// By alias minus one.
     entries: Vec<Entry>,
-    /// The entry that goes next, unless it is used before.
+    /// The next eviction candidate.
     hand: usize,
 }
 
@@ -61,7 +61,7 @@ impl OutboundAliases {
         Some(TopicAlias { value, is_known: false })
     }
 
-    /// The client has been told that the alias stands for the topic.
+    /// Records that the alias mapping was sent to the client.
     pub(crate) fn set(&mut self, alias: u16, topic: &str) {
         let index = usize::from(alias.saturating_sub(1));
         let topic: Arc<str> = topic.into();

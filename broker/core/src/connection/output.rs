@@ -1,6 +1,6 @@
-//! Bytes on their way to a client, in buffers that only busy connections own. Pure.
+//! Output buffers, pooled so that only busy connections own one. Pure.
 
-/// Bytes to write, of which the first may be written already.
+/// An output buffer, possibly partly written.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     bytes: Vec<u8>,
@@ -8,23 +8,23 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// What is not yet written.
+    /// The unwritten bytes.
     pub(crate) fn pending(&self) -> &[u8] {
         &self.bytes[self.written..]
     }
 
-    /// How much is not yet written.
+    /// Number of unwritten bytes.
     pub(crate) const fn len(&self) -> usize {
         self.bytes.len() - self.written
     }
 
-    /// Notes that the first pending bytes are written; gives the buffer back once all are.
+    /// Marks `bytes` as written, and returns the buffer to the pool once it is drained.
     pub(crate) fn consume(&mut self, bytes: usize, pool: &mut BufferPool) {
         self.written = self.bytes.len().min(self.written + bytes);
         if self.written == self.bytes.len() {
             self.release(pool);
         } else if self.written >= COMPACT_BYTES {
-            // The buffer begins with a packet, always.
+            // The buffer always starts at a packet boundary.
             let whole = packets(&self.bytes).take_while(|end| *end <= self.written).last();
             let whole = whole.unwrap_or(0);
             self.bytes.drain(..whole);
@@ -32,7 +32,7 @@ impl Output {
         }
     }
 
-    /// Packets that are not yet written, or not to their end.
+    /// Number of packets not fully written.
     pub(crate) fn packets(&self) -> u64 {
         packets(&self.bytes).filter(|end| *end > self.written).count() as u64
     }
@@ -45,13 +45,13 @@ impl Output {
         &mut self.bytes
     }
 
-    /// Moves what is pending from `from` on up to `to`; both are places between two packets.
+    /// Moves the pending bytes starting at `from` forward to `to`. Both are packet boundaries.
     pub(crate) fn move_up(&mut self, from: usize, to: usize) {
         let moved = self.len() - from;
         self.bytes[self.written + to..].rotate_right(moved);
     }
 
-    /// Drops what is pending and gives the buffer back.
+    /// Discards pending output and returns the buffer to the pool.
     pub(crate) fn release(&mut self, pool: &mut BufferPool) {
         pool.give(std::mem::take(&mut self.bytes));
         self.written = 0;
@@ -70,14 +70,14 @@ fn packets(bytes: &[u8]) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Written bytes at the front of a buffer are cut off from this many on.
+/// A buffer is compacted once its written prefix reaches this size.
 const COMPACT_BYTES: usize = 64 * 1024;
 /// Buffers kept for reuse.
 const POOL_BUFFERS_MAX: usize = 64;
 /// A buffer larger than this is freed rather than kept.
 const POOL_BUFFER_BYTES_MAX: usize = 64 * 1024;
 
-/// Empty buffers that passed from connection to connection. Overflow: the buffer is freed.
+/// Empty buffers for reuse by any connection. Overflow: the buffer is freed.
 #[derive(Debug, Default)]
 pub(crate) struct BufferPool {
     free: Vec<Vec<u8>>,

@@ -1,4 +1,4 @@
-//! Acknowledgements that must leave in the order of the PUBLISH packets. Pure.
+//! A queue that sends acknowledgements in PUBLISH order. Pure.
 //!
 //! Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-2], [MQTT-4.6.0-3].
 
@@ -20,18 +20,18 @@ pub(crate) struct PendingAck {
     pub(crate) kind: AckKind,
     pub(crate) packet_id: PacketId,
     pub(crate) reason_code: ReasonCode,
-    /// What it waits for.
+    /// The Raft proposal that it awaits.
     pub(crate) proposal: Option<ProposalId>,
 }
 
-/// Acknowledgements behind one that waits. Bounded by the Receive Maximum told to the client and,
-/// as 3.1.1 knows none, by pausing its input.
+/// Acknowledgements queued behind an uncommitted one. Bounded by the server's Receive Maximum or,
+/// in MQTT 3.1.1, by pausing input.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAcks {
     queue: VecDeque<PendingAck>,
     /// How many of them are PUBACKs: QoS 1 messages that count against the Receive Maximum.
     pubacks: usize,
-    /// The Reason Strings of those that the gate has refused, in their order.
+    /// The Reason Strings of messages rejected by validation, in order.
     reasons: VecDeque<(PacketId, String)>,
 }
 
@@ -41,13 +41,13 @@ impl PendingAcks {
         self.queue.push_back(ack);
     }
 
-    /// Adds one with the code 0x99.
+    /// Queues an acknowledgement with code 0x99 and a Reason String.
     pub(crate) fn push_explained(&mut self, ack: PendingAck, reason: String) {
         self.push(ack);
         self.reasons.push_back((ack.packet_id, reason));
     }
 
-    /// The Reason String of the refusal that was due last, if it has one of its own.
+    /// The custom Reason String of the rejection just dequeued, if any.
     pub(crate) fn pop_reason(&mut self, packet_id: PacketId) -> Option<String> {
         self.reasons.pop_front_if(|(id, _)| *id == packet_id).map(|(_, reason)| reason)
     }
@@ -61,21 +61,21 @@ impl PendingAcks {
         self.queue.len()
     }
 
-    /// Notes a proposal's outcome: what waited for it is due, with this reason code.
+    /// Marks the acknowledgement that awaits `proposal` as ready, with this reason code.
     pub(crate) fn settle(&mut self, proposal: ProposalId, reason_code: Option<ReasonCode>) {
-        // One packet, one proposal. The outcomes come in order, so it mostly is the first.
+        // Each packet has one proposal. Outcomes arrive in order, so the first usually matches.
         if let Some(ack) = self.queue.iter_mut().find(|ack| ack.proposal == Some(proposal)) {
             ack.proposal = None;
             ack.reason_code = reason_code.unwrap_or(ack.reason_code);
         }
     }
 
-    /// What waits for a proposal.
+    /// The kind of acknowledgement that awaits `proposal`.
     pub(crate) fn kind_of(&self, proposal: ProposalId) -> Option<AckKind> {
         self.queue.iter().find(|ack| ack.proposal == Some(proposal)).map(|ack| ack.kind)
     }
 
-    /// The next one that is due, if none before it waits.
+    /// Pops the first acknowledgement if it is ready.
     pub(crate) fn pop_due(&mut self) -> Option<PendingAck> {
         if self.queue.front()?.proposal.is_some() {
             return None;

@@ -1,23 +1,23 @@
-//! How fast a client may publish. Pure.
+//! Per-client publish rate limits. Pure.
 //!
-//! A client that goes beyond its quota is not read until it is within again: TCP slows it down,
-//! nothing is lost, and every protocol version understands it.
+//! The broker stops reading from a client that exceeds its quota. TCP backpressure slows the client
+//! without message loss, in every protocol version.
 
 use broker_policy::Quotas;
 
 use crate::token_bucket::TokenBucket;
 use crate::types::Millis;
 
-/// What a client may send at once after a rest: the quota of this many microseconds.
+/// The burst size, in microseconds of quota.
 const BURST_MICROS: u64 = 1_000_000;
 const MICROS_PER_SECOND: u64 = 1_000_000;
-/// Longest time that one packet may use a quota up for: a client that is not read for longer would
-/// take its connection for dead, as its PINGREQ is not answered either.
+/// Maximum seconds of quota per packet. A paused client gets no PINGRESP, so after a longer pause
+/// it would consider the connection dead.
 const PACKET_SECONDS_MAX: u64 = 30;
-/// Least packet that is taken whatever the quota: a CONNECT with every field in use.
+/// Packets up to this size are accepted under any quota: a CONNECT with every field set.
 const PACKET_BYTES_MIN: u64 = 1024;
 
-/// The quotas of one client with the time up to which they are used up.
+/// The token buckets of one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RateLimit {
     publishes: Option<Meter>,
@@ -36,7 +36,7 @@ impl Meter {
         Self { per_second, bucket: TokenBucket { full_at: 0 } }
     }
 
-    /// Uses some of the quota, and says when there is some again.
+    /// Consumes quota, and returns when more is available.
     fn charge(&mut self, now: u64, units: u64) -> u64 {
         let cost = units.saturating_mul(MICROS_PER_SECOND) / self.per_second.max(1);
         let most = now.saturating_add(BURST_MICROS + PACKET_SECONDS_MAX * MICROS_PER_SECOND);
@@ -63,10 +63,10 @@ impl RateLimit {
         u32::try_from(bytes).unwrap_or(u32::MAX)
     }
 
-    /// Counts a PUBLISH of this size, if a client would be read now. The rates become those of `quotas`.
+    /// Charges a PUBLISH of this size if the limit allows it now. Adopts the rates of `quotas`.
     ///
     /// # Errors
-    /// The time from which the quotas allow one.
+    /// The earliest time at which the quotas allow a PUBLISH.
     pub fn try_charge(&mut self, now: Millis, quotas: &Self, bytes: usize) -> Result<(), Millis> {
         let rates = |it: &Self| [&it.publishes, &it.bytes].map(|it| Some(it.as_ref()?.per_second));
         if rates(self) != rates(quotas) {
@@ -80,7 +80,7 @@ impl RateLimit {
         Ok(())
     }
 
-    /// Whether it is as good as unused.
+    /// Whether the buckets have refilled.
     #[must_use]
     pub fn is_at_rest(&self, now: Millis) -> bool {
         self.used_until() / 1000 < now.0
@@ -90,7 +90,7 @@ impl RateLimit {
         self.publishes.iter().chain(&self.bytes).map(|it| it.bucket.full_at).max().unwrap_or(0)
     }
 
-    /// Counts a PUBLISH of this size. Gives the time from which the next one may be read.
+    /// Charges a PUBLISH of this size, and returns when the next one may be read.
     pub(crate) fn charge(&mut self, now: Millis, bytes: usize) -> Millis {
         let now = now.0.saturating_mul(1000);
         let publishes = self.publishes.as_mut().map_or(0, |meter| meter.charge(now, 1));
@@ -99,7 +99,7 @@ impl RateLimit {
     }
 }
 
-/// Of each quota the lesser; of connections the first one's.
+/// The minimum of each quota. The connection quota is taken from `a`.
 pub(crate) fn least(a: &Quotas, b: &Quotas) -> Quotas {
     fn less<N: Ord>(a: Option<N>, b: Option<N>) -> Option<N> {
         a.into_iter().chain(b).min()

@@ -10,7 +10,7 @@ pub(crate) struct TopicAliases {
 }
 
 impl TopicAliases {
-    /// Keeps the topic under the alias.
+    /// Maps the alias to the topic.
     ///
     /// # Errors
     /// `TopicAliasInvalid` above `maximum` [MQTT-3.3.2-9].
@@ -28,7 +28,7 @@ impl TopicAliases {
         Ok(())
     }
 
-    /// The topic behind the alias.
+    /// Resolves an alias to its topic.
     ///
     /// # Errors
     /// `TopicAliasInvalid` above `maximum`, `ProtocolError` for one that was never set.

@@ -1,4 +1,4 @@
-//! PUBACK, PUBREC, PUBREL and PUBCOMP from clients. Spec: MQTT 5.0 section 4.3.
+//! Handles PUBACK, PUBREC, PUBREL and PUBCOMP from clients. Spec: MQTT 5.0 section 4.3.
 
 use super::output::AckPacket;
 use super::reason::{self, Fault};
@@ -12,7 +12,7 @@ use crate::state::LeaseEnd;
 use crate::types::{Millis, PacketId};
 
 impl Engine {
-    /// QoS 1, to the client: it has the message.
+    /// Completes an outbound QoS 1 delivery.
     #[inline(always)]
     pub(super) fn handle_puback(
         &mut self,
@@ -29,7 +29,7 @@ impl Engine {
         self.settle(now, slot, ack.packet_id, InFlight::acknowledge)
     }
 
-    /// QoS 2, to the client: it has the message, or refuses it.
+    /// Handles the client's acceptance or rejection of an outbound QoS 2 message.
     #[inline(always)]
     pub(super) fn handle_pubrec(
         &mut self,
@@ -59,7 +59,7 @@ impl Engine {
         Ok(())
     }
 
-    /// QoS 2, to the client: the exchange is over.
+    /// Completes an outbound QoS 2 delivery.
     #[inline(always)]
     pub(super) fn handle_pubcomp(
         &mut self,
@@ -70,8 +70,8 @@ impl Engine {
         self.settle(now, slot, ack.packet_id, InFlight::complete)
     }
 
-    /// Ends an exchange; room in the window lets the next message go. An identifier that is not
-    /// in flight is no error: the acknowledgement may have crossed a reconnect.
+    /// Completes a delivery, which frees the in-flight window for the next message. An unknown
+    /// packet ID is not an error: the acknowledgement may have raced with a reconnect.
     #[inline]
     pub(super) fn settle(
         &mut self,
@@ -95,7 +95,7 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// QoS 2, from the client: it knows that the message arrived.
+    /// Completes an inbound QoS 2 exchange.
     #[inline(always)]
     pub(super) fn handle_pubrel(&mut self, slot: ConnectionSlot, ack: &PublishAck<'_>) {
         let session = self.connections.at(slot).and_then(|connection| connection.session);
@@ -131,8 +131,7 @@ impl Deliveries<'_> {
 }
 
 impl EngineConfig {
-    /// What a step of an exchange is answered with that is over, or never began. Mosquitto makes nothing
-    /// of it.
+    /// The reason code for an unknown packet ID. Mosquitto reports success.
     const fn unknown_packet_id(&self) -> ReasonCode {
         match self.mqtt.profile {
             Profile::Dunlin => ReasonCode::PacketIdentifierNotFound,

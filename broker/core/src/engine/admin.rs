@@ -17,7 +17,7 @@ use crate::topic::SYS_PREFIX;
 use crate::types::Millis;
 
 impl Engine {
-    /// Ends a client's connection with 0x98. Returns whether this engine had it.
+    /// Disconnects a client with 0x98. Returns whether it was connected to this engine.
     pub fn disconnect_client(&mut self, now: Millis, request: &DisconnectRequest) -> bool {
         let found = self.inspect().connection_of_client(&request.client_id);
         let Some((id, _)) = found else { return false };
@@ -26,8 +26,8 @@ impl Engine {
         true
     }
 
-    /// Ends a client's connection with 0x98, and its session if that is in memory. The will is
-    /// published. Returns whether this engine had either. A durable session ends through the log.
+    /// Disconnects a client with 0x98, publishes its will and deletes its in-memory session.
+    /// Returns whether this engine had either. Durable sessions are deleted through the Raft log.
     pub fn delete_client(&mut self, now: Millis, client_id: &str) -> bool {
         let request = DisconnectRequest { client_id: client_id.to_owned(), drop_will: false };
         let was_connected = self.disconnect_client(now, &request);
@@ -39,8 +39,8 @@ impl Engine {
         true
     }
 
-    /// Ends a Subscription without a word to its client. Returns whether this engine had it. That of a
-    /// durable session ends in the replicated state a little later.
+    /// Removes a subscription without notifying the client. Returns whether this engine had it. For
+    /// a durable session, the replicated state is updated asynchronously.
     pub fn delete_subscription(&mut self, now: Millis, client_id: &str, filter: &str) -> bool {
         let Some(slot) = self.sessions.slot_of(client_id) else { return false };
         let session = self.sessions.get(slot).filter(|session| session.is_served_here());
@@ -51,10 +51,10 @@ impl Engine {
         true
     }
 
-    /// The message that an administrator publishes, with the expiry that the configuration allows.
+    /// Validates an administrator's message and caps its expiry at the configured maximum.
     ///
     /// # Errors
-    /// Its topic is reserved, or no client could send it.
+    /// The topic is reserved, or the message would be invalid from any client.
     pub fn admit_for_administrator(
         &mut self,
         now: Millis,
@@ -79,8 +79,8 @@ impl Engine {
         Ok(Message::new(&publish, expires_at)?)
     }
 
-    /// Erases what [`super::Inspector::messages_of`] finds, and ends the user's connections and sessions without
-    /// their wills. Erases its timeline too. Returns the start of the next step.
+    /// Erases the user's messages (see [`super::Inspector::messages_of`]), timeline, connections
+    /// and sessions, without publishing wills. Returns the cursor of the next batch.
     pub fn forget(&mut self, now: Millis, person: &PersonRequest, from: usize) -> Option<usize> {
         if from == 0 {
             self.forget_delayed(person);
@@ -88,7 +88,7 @@ impl Engine {
         let scan = Scan::new(from..self.sessions.slot_count()).advance(STEP_WORK, |slot| {
             let Some(session) = self.sessions.get_mut(slot as SessionSlot) else { return 0 };
             let work = session.queue.len();
-            // The user's own queue too: a shared subscription would hand it on.
+            // Include the user's own queue, or a shared subscription would redispatch it.
             if let Some(queue) = session.queue.written() {
                 for gone in queue.take(|one| has_topic(person, one.message.topic())) {
                     self.counters.queued_messages -= 1;
@@ -100,7 +100,7 @@ impl Engine {
             }
             work
         });
-        // Last, because the ends of the user's connections are events too.
+        // Done last, because closing the user's connections adds timeline events.
         if scan.cursor().is_none() {
             self.timeline.forget(&person.username);
         }

@@ -1,8 +1,8 @@
-//! Rights that a source of identity decides topic by topic.
+//! Per-topic authorisation by an external identity provider.
 //!
-//! A PUBLISH or SUBSCRIBE without an answer stays at the front of its connection's input, which is
-//! paused. A message for the client stays where it waits for the client's window too: in a queue, or
-//! behind a cursor. So nothing changes its order, and no other connection waits.
+//! A PUBLISH or SUBSCRIBE that awaits a decision stays in the input buffer and pauses its
+//! connection. An outbound message stays in its queue or behind its cursor, as it does when the
+//! in-flight window is full. This preserves ordering and blocks no other connection.
 
 use std::sync::Arc;
 
@@ -21,15 +21,15 @@ use crate::session::{Delivery, Session, SessionSlot};
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
-    /// The client's source decides about the topics that no rule allows: by these `grants`, or else
-    /// by [`Effect::Ask`]. Call it before [`authenticated`](Self::authenticated).
+    /// Delegates topics that no ACL allows to the client's identity provider, using `grants` or
+    /// else [`Effect::Ask`]. Call it before [`authenticated`](Self::authenticated).
     pub fn leave_topics_to_source(&mut self, connection: ConnectionId, grants: Option<Grants>) {
         if let Some(connection) = self.connections.get_mut(connection) {
             connection.asked = Some(Box::new(Asked::new(grants)));
         }
     }
 
-    /// The topic on which the will of a client that waits for its CONNACK would be published.
+    /// The effective will topic of a client that awaits CONNACK.
     #[must_use]
     pub fn will_topic(&self, connection: ConnectionId) -> Option<String> {
         let will = self.connections.get(connection)?.stage.pending()?.will.as_ref()?;
@@ -37,7 +37,7 @@ impl Engine {
         Some(self.config.rewritten_topic(topic).unwrap_or_else(|| topic.to_owned()))
     }
 
-    /// Answers [`Effect::Ask`], for each of its topics. What has waited goes on.
+    /// Completes [`Effect::Ask`] with a decision per topic, and resumes the blocked work.
     pub fn answered(
         &mut self,
         now: Millis,
@@ -73,7 +73,7 @@ impl Engine {
         self.deliveries().source_lets_receive(now, connection, message.topic())
     }
 
-    /// Makes sure that each filter has an answer.
+    /// Requests decisions unless every filter already has one.
     #[cold]
     pub(super) fn ask_about_filters(
         &mut self,
@@ -105,14 +105,14 @@ impl Engine {
         if topics.iter().all(|one| asked.answer(now, client, Action::Subscribe, one).is_some()) {
             return Ok(());
         }
-        // All of them, because an answer that holds now may have ended when the others come.
+        // Request all filters, because a cached decision may expire before the others arrive.
         self.effects.push(Effect::Ask { connection: id, action: Action::Subscribe, topics });
         Err(Interrupt::Blocked(PauseReason::Authorisation))
     }
 }
 
 impl Connection {
-    /// What the source says, or `true` if it has no say. `None`: it is being asked.
+    /// The provider's decision, or `true` if none is needed. `None`: a request is pending.
     #[cold]
     pub(super) fn source_allows(
         &mut self,
@@ -132,7 +132,7 @@ impl Connection {
         answer
     }
 
-    /// Whether the source has refused a filter of the SUBSCRIBE that is being handled.
+    /// Whether the identity provider denied a filter of the current SUBSCRIBE.
     pub(super) fn source_refuses(&self, client: &Authorizer, filter: &str) -> bool {
         self.asked.as_ref().is_some_and(|asked| {
             client.is_asked(Action::Subscribe, filter) && asked.refuses_filter(client, filter)
@@ -141,7 +141,7 @@ impl Connection {
 }
 
 impl Deliveries<'_> {
-    /// Queues a message that [is stopped](Asked::stops), of any QoS, unless the source refuses it.
+    /// Queues a [blocked](Asked::stops) message of any QoS, unless the provider denies it.
     #[cold]
     pub(super) fn stop_for_source(
         &mut self,
@@ -159,8 +159,8 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Whether the client's source lets it have a message now. A refusal is counted. `None`: the
-    /// message must wait, and the answer has the session pumped.
+    /// Whether the identity provider allows this delivery. Denials are counted. `None`: the
+    /// decision is pending, and delivery resumes when it arrives.
     #[inline]
     pub(super) fn source_lets_receive(
         &mut self,
@@ -182,7 +182,7 @@ impl Deliveries<'_> {
 }
 
 impl Asked {
-    /// Whether a new message can't be sent at once: others wait, or the source has not allowed it.
+    /// Whether a new message must wait, behind earlier ones or for the provider's approval.
     #[cold]
     pub(super) fn stops(&self, now: Millis, session: &Session, topic: &str) -> bool {
         let client = &session.authorizer;

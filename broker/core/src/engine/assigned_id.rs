@@ -1,4 +1,4 @@
-//! Client Identifiers for clients that send none. Spec: MQTT 5.0 section 3.1.3.1.
+//! Generates client IDs for clients that send none. Spec: MQTT 5.0 section 3.1.3.1.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -7,7 +7,7 @@ use crate::connection::ConnectionSlot;
 use crate::types::ClientId;
 
 impl Engine {
-    /// An identifier that no client chooses and none can foresee.
+    /// Generates a unique, unpredictable client ID.
     pub(super) fn assign_client_id(&mut self, slot: ConnectionSlot) -> ClientId {
         let prefix = self.listeners().options_of(slot).assigned_client_id_prefix.clone();
         loop {
@@ -17,7 +17,7 @@ impl Engine {
                     let prefix = prefix.unwrap_or("dunlin-");
                     format!("{prefix}{:016x}{:x}", self.draw(0), self.assigned_ids)
                 }
-                // Mosquitto's users know these by their look, and some rules for names rely on it.
+                // Use Mosquitto's format, which users recognise and some naming rules rely on.
                 (Profile::Mosquitto, prefix) => {
                     let uuid = uuid(self.draw(0), self.draw(1));
                     format!("{}{uuid}", prefix.unwrap_or("auto-"))
@@ -39,7 +39,7 @@ impl Engine {
     }
 }
 
-/// The usual form of a random UUID, in capitals. Spec: RFC 9562 section 5.4.
+/// Formats a random UUID in upper case. Spec: RFC 9562 section 5.4.
 fn uuid(high: u64, low: u64) -> String {
     let high = high & !0xF000 | 0x4000;
     let low = low & !(0b11 << 62) | 0b10 << 62;

@@ -1,4 +1,4 @@
-//! A claimed identifier: the session begins its time on the connection, and CONNACK leaves.
+//! Attaches a session to a connection once its client ID is claimed, and sends CONNACK.
 //!
 //! Spec: MQTT 5.0 sections 3.2 and 4.1.
 
@@ -21,8 +21,8 @@ use crate::session::{
 use crate::types::{ClientId, ConnectionId, Millis};
 
 impl Engine {
-    /// How many Client Identifiers the broker may hold when this client claims its own: what the
-    /// offline durable sessions leave of `limits.clients_max`. `None` if no limit applies.
+    /// The limit on claimed client IDs that applies to this client: `limits.clients_max` minus the
+    /// offline durable sessions. `None` if no limit applies.
     #[must_use]
     pub fn claims_max(&self, client_id: &ClientId) -> Option<u32> {
         let max = self.config.clients_max;
@@ -30,7 +30,7 @@ impl Engine {
             .then(|| max.saturating_sub(self.durable.offline_sessions()))
     }
 
-    /// Answers [`Effect::Claim`]. If the connection is gone, the session stays, offline.
+    /// Completes [`Effect::Claim`]. If the connection has closed, the session is kept offline.
     pub fn claimed(&mut self, now: Millis, connection: ConnectionId, outcome: ClaimOutcome) {
         if let Some(client_id) = self.orphaned_claims.remove(&connection) {
             if let ClaimOutcome::Granted { claim, session } = outcome {
@@ -63,12 +63,12 @@ impl Engine {
     fn end_claim(&mut self, now: Millis, connection: ConnectionId, reason_code: ReasonCode) {
         self.deliveries().tell_refused(connection, None, None, &reason_code.into());
         self.emit_connack(now, connection, Attempt::InStage, reason_code);
-        // It waits for its claim no longer.
+        // The claim is no longer pending.
         self.connections.set_stage(connection, Stage::AwaitConnect);
         self.turn_away(now, connection, reason_code);
     }
 
-    /// The client left before its session arrived: the session waits for it here.
+    /// Keeps a session offline here if its client disconnected during the handover.
     fn keep_offline(
         &mut self,
         now: Millis,
@@ -120,7 +120,7 @@ impl Engine {
             return;
         }
         if self.durable.has_durable_session(&pending.client_id) {
-            // It is not durable, so it has Clean Start: nothing of what was is gone on with.
+            // A non-durable session implies Clean Start here, so the old session is discarded.
             self.take_over(now, &pending.client_id, true);
             self.proposals().propose_discard(id, pending, claim);
             return;
@@ -128,7 +128,7 @@ impl Engine {
         self.begin_plain(now, id, pending, claim, state);
     }
 
-    /// A session that ends with its connection begins.
+    /// Starts a session that expires when its connection closes.
     pub(super) fn begin_plain(
         &mut self,
         now: Millis,
@@ -138,11 +138,11 @@ impl Engine {
         state: Option<Box<SessionState>>,
     ) {
         let Some(identity) = pending.identity.clone() else { return };
-        // The driver took over what there was; should something be left, it is not to be lost.
+        // The driver has already done the takeover. Pick up any state that remains.
         let left = self.take_over(now, &pending.client_id, pending.clean_start);
         let is_moved = state.is_some();
         let state = state.or(left).filter(|state| {
-            // Another user must not inherit what waits for the first one.
+            // A different user must not inherit the previous user's queued messages.
             !pending.clean_start
                 && may_resume(state.username.as_deref(), identity.username.as_deref())
         });
@@ -151,14 +151,14 @@ impl Engine {
         let slot = self.insert_session(client_id, claim, identity, state, None);
         match (is_moved, pending.session_present) {
             (true, true) => self.begin_fetch(now, slot, claim),
-            // It was another user's.
+            // The session belonged to another user.
             (true, false) => self.discard_rest(now, claim),
             (false, _) => {}
         }
         self.settle_connect(now, id, slot, pending);
     }
 
-    /// The session is the connection's; CONNACK leaves when its filters are heard.
+    /// Binds the session to the connection. CONNACK waits until its filters have propagated.
     pub(super) fn settle_connect(
         &mut self,
         now: Millis,
@@ -196,7 +196,7 @@ impl Engine {
         }
     }
 
-    /// Its filters must be heard everywhere before the client is told that it is back.
+    /// Defers CONNACK until all workers and brokers know the session's filters.
     pub(super) fn await_filters(&mut self, now: Millis, id: ConnectionId, slot: SessionSlot) {
         let seq = self.router.interest_of(self.sessions.filters_of(slot));
         if seq > self.router.confirmed() {
@@ -206,7 +206,7 @@ impl Engine {
         }
     }
 
-    /// Puts a session in its places: the table, the router, the counters.
+    /// Adds a session to the session table, the router and the counters.
     pub(super) fn insert_session(
         &mut self,
         client_id: ClientId,
@@ -223,7 +223,7 @@ impl Engine {
             claim,
             identity,
             authorizer,
-            // Where it comes from, another policy may have held.
+            // Its previous engine may have enforced a different policy.
             is_recheck_due: state.is_some(),
             has_unchecked_filters: false,
             connection: None,
@@ -270,7 +270,7 @@ impl Engine {
         slot
     }
 
-    /// The session is there and heard: CONNACK, then what waited for the client.
+    /// Sends CONNACK and then the queued messages, once the session's filters have propagated.
     pub(super) fn finish_connect(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         let session = connection.session;

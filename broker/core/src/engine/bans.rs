@@ -1,4 +1,4 @@
-//! Refuses banned clients, and closes the connections that they have.
+//! Rejects banned clients and closes their existing connections.
 
 use broker_policy::realm::name_of;
 
@@ -11,7 +11,7 @@ use crate::scan::BATCH_BUDGET;
 use crate::types::{ClientId, ConnectionId, Millis};
 
 impl Engine {
-    /// A user name counts only once it is proved, so that a stranger learns nothing of it.
+    /// Username bans apply only after authentication, so that they leak no information.
     #[inline]
     pub(super) fn check_bans(
         &self,
@@ -30,7 +30,7 @@ impl Engine {
         ban.map_or(Ok(()), |(kind, until)| Err(Fault::Banned { kind, until, is_in }))
     }
 
-    /// Takes the bans of a new policy. If they differ, all connections are to be looked at.
+    /// Applies a new policy's bans, and starts a scan of all connections if they changed.
     pub(super) fn follow_bans(&mut self, now: Millis) {
         if !self.bans.are_those_of(&self.policy) {
             self.bans = Bans::of(&self.policy);
@@ -39,7 +39,7 @@ impl Engine {
         }
     }
 
-    /// Looks at some more connections; `false` when all are done.
+    /// Checks the next batch of connections. Returns `false` when the scan is complete.
     pub(super) fn continue_bans(&mut self, now: Millis) -> bool {
         self.ban_scan = self.ban_scan.advance(BATCH_BUDGET, |slot| {
             match self.ban_of(now, slot as ConnectionSlot) {

@@ -1,8 +1,8 @@
-//! Callers: the clients that stand for HTTP connections.
+//! Internal MQTT clients (*callers*) that represent HTTP connections.
 //!
-//! The driver speaks MQTT 5.0 for a caller, so logins, rights, schemas and extensions need no second
-//! path. All callers have the identifier [`ClientId::HTTP`]. They claim nothing and take over nobody.
-//! Each PUBLISH of theirs comes with QoS 1, so that it gets an answer. Its [`Terms`] say what is meant.
+//! The driver speaks MQTT 5.0 for a caller, so authentication, ACLs, schemas and extensions need no
+//! second code path. All callers share the client ID [`ClientId::HTTP`], without claims or
+//! takeovers. They publish at QoS 1 to get an acknowledgement; [`Terms`] holds the real QoS.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,31 +18,31 @@ use crate::state::IdempotencyKey;
 use crate::types::ClientId;
 use crate::types::{Claim, ConnectionId, Millis, QoS};
 
-/// The Reason String of a PUBACK whose message was published before.
+/// The PUBACK Reason String for a duplicate message.
 pub const REPEATED: &str = "repeated";
 
-/// What a caller's PUBLISH can't say by itself.
+/// Options of an HTTP publish that the PUBLISH packet cannot carry.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms {
     /// The QoS of the message: 0 or 1.
     pub qos: QoS,
-    /// With a key, the log decides whether anybody gets the message.
+    /// With a key, the message is deduplicated through the Raft log before delivery.
     pub key: Option<IdempotencyKey>,
 }
 
-/// The terms of each caller's current request, in the order of the Packet Identifiers from 1 on.
+/// The publish options of each caller's current request, ordered by packet ID from 1.
 pub(super) type Callers = HashMap<ConnectionId, Vec<Terms>, foldhash::fast::FixedState>;
 
 impl Engine {
-    /// Makes a connection a caller's, before its CONNECT. Later calls give the terms of its next
-    /// PUBLISH packets, whose Packet Identifiers count from 1.
+    /// Marks a connection as an HTTP caller, before its CONNECT. Later calls set the options of its
+    /// next PUBLISH packets, whose packet IDs start at 1.
     pub fn set_caller(&mut self, id: ConnectionId, terms: Vec<Terms>) {
         if self.connections.get(id).is_some() {
             self.callers.insert(id, terms);
         }
     }
 
-    /// Begins a caller's session. It gets no claim, no will and no automatic Subscriptions.
+    /// Starts a caller's session, without a claim, a will or automatic subscriptions.
     #[cold]
     pub(super) fn admit_caller(
         &mut self,
@@ -51,7 +51,7 @@ impl Engine {
         pending: Box<PendingConnect>,
     ) {
         let Some(identity) = pending.identity.clone() else { return };
-        // The policy may have changed while an extension was asked.
+        // The policy may have changed during an extension call.
         if let Err(code) = recheck(&self.policy, &pending.policy, &identity, &pending.client_id) {
             return self.refuse_user(now, id, identity.username, code);
         }
@@ -67,8 +67,8 @@ impl Engine {
         self.try_resume(now, id);
     }
 
-    /// A caller's user, which is the same for all its logins, and its quotas. The driver meters
-    /// these, because they span connections. `None`: the caller is not logged in.
+    /// Returns a caller's user, which is stable across logins, and its quotas. The driver enforces
+    /// them because they span connections. `None`: the caller is not authenticated.
     #[must_use]
     pub fn caller(&self, id: ConnectionId) -> Option<Caller> {
         let connection = self.connections.get(id)?;
@@ -77,7 +77,7 @@ impl Engine {
         Some(Caller { user: username.as_ref().map(without_attributes), limit })
     }
 
-    /// Whether a retained message may still come: a source of identity or an extension is being asked.
+    /// Whether a retained message still awaits an identity provider or an extension.
     #[must_use]
     pub fn owes_retained(&self, id: ConnectionId) -> bool {
         self.connections.get(id).is_some_and(|connection| {
@@ -87,13 +87,13 @@ impl Engine {
         })
     }
 
-    /// A caller's request is answered, so its terms and its Subscription end.
+    /// Clears a caller's publish options and subscription when its request completes.
     pub fn end_request(&mut self, now: Millis, id: ConnectionId) {
         self.set_caller(id, Vec::new());
         let Some(slot) = self.connections.get(id).and_then(|it| it.session) else { return };
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if let Some(new) = &mut session.new_subscriptions {
-            // The next request has not had the values that this one was sent.
+            // The next request must receive these retained values again.
             let until = std::mem::take(&mut **new).until;
             new.until = until;
         }
@@ -103,12 +103,12 @@ impl Engine {
     }
 }
 
-/// Who has logged in on an HTTP connection.
+/// The authenticated user of an HTTP connection.
 #[derive(Debug)]
 pub struct Caller {
-    /// The stored name; `None` for an anonymous one.
+    /// The stored username; `None` if anonymous.
     pub user: Option<Arc<str>>,
-    /// Its quotas, unused; `None` without any.
+    /// A fresh rate limiter for the user's quotas; `None` if unlimited.
     pub limit: Option<Box<RateLimit>>,
 }
 

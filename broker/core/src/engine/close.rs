@@ -1,4 +1,4 @@
-//! Ends: of connections, of sessions, and the wills they leave.
+//! Closes connections, expires sessions and publishes their wills.
 
 use broker_policy::{Action, Authorizer};
 
@@ -15,18 +15,18 @@ use crate::session::{Delivery, Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, QoS};
 
-/// What becomes of the Will Message. Spec: MQTT 5.0 section 3.1.2.5.
+/// Whether the will is published on close. Spec: MQTT 5.0 section 3.1.2.5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WillFate {
-    /// The client said goodbye, or was sent away by an administrator.
+    /// The client disconnected normally, or an administrator disconnected it.
     Dropped,
-    /// Everything else.
+    /// The connection closed for any other reason.
     Published,
 }
 
 impl Engine {
-    /// The Network Connection is closed: by the peer, by an error, or as [`Effect::Close`] asked.
-    /// The identifier is free after this.
+    /// Reports that the socket was closed by the peer, by an error or after [`Effect::Close`]. This
+    /// releases the connection ID.
     pub fn connection_closed(&mut self, now: Millis, connection: ConnectionId) {
         let Some(state) = self.connections.get(connection) else { return };
         if !state.is_closing() {
@@ -40,13 +40,13 @@ impl Engine {
         self.counters.connections = self.connections.len() as u64;
     }
 
-    /// The client broke a rule: DISCONNECT with the reason where the version has it, and close.
-    /// Spec: MQTT 5.0 section 4.13.
+    /// Closes a connection after a client error, with DISCONNECT if its MQTT version allows. Spec:
+    /// MQTT 5.0 section 4.13.
     pub(super) fn fail(&mut self, now: Millis, id: ConnectionId, fault: impl Into<Fault>) {
         self.close(now, id, Some(fault.into()), WillFate::Published);
     }
 
-    /// Ends a connection from this side. Nothing happens if it is ending already.
+    /// Closes a connection from the broker's side. Does nothing if it is already closing.
     pub(super) fn close(
         &mut self,
         now: Millis,
@@ -74,13 +74,13 @@ impl Engine {
         self.hang_up(now, id, will);
     }
 
-    /// Ends a connection that is not ending yet, without a packet or an event.
+    /// Closes a live connection without sending a packet or emitting an event.
     pub(super) fn hang_up(&mut self, now: Millis, id: ConnectionId, will: WillFate) {
         self.leave(now, id, will);
         self.effects.push(Effect::Close { connection: id });
     }
 
-    /// Parts a connection from its session; it is `Closing` after this.
+    /// Detaches a connection from its session and moves it to `Closing`.
     fn leave(&mut self, now: Millis, id: ConnectionId, will: WillFate) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let session = connection.session.take();
@@ -106,7 +106,7 @@ impl Engine {
         }
     }
 
-    /// The session is without a connection from now on.
+    /// Marks the session as offline.
     fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillFate) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.durable.is_some() {
@@ -126,7 +126,7 @@ impl Engine {
         self.share_queued(now, slot);
         let Some(session) = self.sessions.get_mut(slot) else { return };
         session.expires_at = expiry_time(now, session.expiry_seconds);
-        // The will leaves after its delay or with the session. [MQTT-3.1.3-9]
+        // The will is due after its delay or at session expiry. [MQTT-3.1.3-9]
         session.will_at = match &session.will {
             Some(will) => now.plus_seconds(will.delay_seconds).min(session.expires_at),
             None => Millis::NEVER,
@@ -134,7 +134,7 @@ impl Engine {
         self.check_session(now, slot);
     }
 
-    /// Does what is due for a session without connection, and arms its timer for what is not.
+    /// Handles an offline session's will delay and expiry if due, or else arms its timer.
     pub(super) fn check_session(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.will_at <= now {
@@ -163,8 +163,8 @@ impl Engine {
         }
     }
 
-    /// The session ends with its connection. In Mosquitto its will has its delay all the same; the
-    /// identifier stays claimed as long, so that the client calls the will off wherever it comes back.
+    /// Ends a session on disconnect but honours its will delay, as Mosquitto does. The client ID
+    /// stays claimed meanwhile, so that reconnecting to any broker cancels the will.
     fn end_before_will(&mut self, now: Millis, slot: SessionSlot) {
         let will = self.sessions.get(slot).and_then(|session| session.will.as_ref());
         let delay_seconds = will.map_or(0, |will| will.delay_seconds);
@@ -181,7 +181,7 @@ impl Engine {
         self.check_session(now, slot);
     }
 
-    /// The session is over: a pending will is published, and the claim can go.
+    /// Ends a session, publishes its pending will and releases its claim.
     pub(super) fn end_session(&mut self, now: Millis, slot: SessionSlot) {
         let Some(mut session) = self.dissolve(now, slot) else { return };
         if let Some(end) = WillEnd::due(&mut session, true) {
@@ -197,7 +197,7 @@ impl Engine {
         }
     }
 
-    /// Removes a session; others get what it leaves of Shared Subscriptions.
+    /// Removes a session and redispatches its shared subscription messages.
     fn dissolve(&mut self, now: Millis, slot: SessionSlot) -> Option<Session> {
         self.drop_readers(slot);
         let mut session = self.registry().remove_session(slot)?;
@@ -221,18 +221,20 @@ impl Engine {
         let other = self.config.rewritten_topic(publish.topic);
         publish.topic = other.as_deref().unwrap_or(publish.topic);
         let source = Source("a will", client_id.as_str(), username);
-        // A will has a delay of its own.
+        // Wills use the Will Delay Interval, not `$delayed`.
         if self.config.is_delayed(publish.topic)
             || !Self::may_publish(authorizer, publish.topic)
             || !authorizer.allows_flags(Action::Publish, publish.topic, publish.qos, publish.retain)
         {
             self.counters.dropped.count(super::DropReason::PublishDenied);
-            self.outputs().tap(|tap| tap.withheld(source, &publish, "its user may not publish it"));
+            self.outputs().tap(|tap| {
+                tap.withheld(source, &publish, "its user is not authorised to publish it")
+            });
             return;
         }
         publish.properties.message_expiry_seconds = will.message_expiry_seconds;
         if will.keeper == Keeper::State {
-            // The log is out of reach, and what it took later could follow the client's next message.
+            // The Raft log is unavailable, and a late commit could follow a newer message.
             (publish.qos, publish.retain) = (QoS::AtMostOnce, false);
         }
         self.publish_due(now, &publish, publisher, source);
@@ -240,7 +242,7 @@ impl Engine {
 }
 
 impl Registry<'_> {
-    /// Takes a session out of this engine, with its place in the router and the counters.
+    /// Removes a session from the session table, the router and the counters.
     pub(super) fn remove_session(&mut self, slot: SessionSlot) -> Option<Session> {
         let session = self.sessions.remove(slot)?;
         for subscription in session.subscriptions.iter() {
@@ -257,7 +259,7 @@ impl Registry<'_> {
     }
 }
 
-/// When a session ends that loses its connection now.
+/// The expiry time of a session that goes offline now.
 fn expiry_time(now: Millis, seconds: u32) -> Millis {
     if seconds == u32::MAX { Millis::NEVER } else { now.plus_seconds(seconds) }
 }

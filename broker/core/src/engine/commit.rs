@@ -1,4 +1,4 @@
-//! What the cluster has committed: acknowledgements that waited for it leave.
+//! Sends the acknowledgements that were waiting for a Raft commit.
 
 use super::close::WillFate;
 use super::{CommitOutcome, Engine, ProposalId};
@@ -8,12 +8,11 @@ use crate::engine::parts::Deliveries;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
-    /// Answers [`Effect::Propose`](super::Effect::Propose).
+    /// Completes [`Effect::Propose`](super::Effect::Propose).
     ///
-    /// A failure is told to a 5.0 publisher by reason code 0x83, a refusal by 0x97. 3.1.1 has no
-    /// word for either. After a failure the connection is closed without the acknowledgement and
-    /// the client sends the message again; after a refusal, which it would meet again, the message
-    /// is acknowledged, as one that the client may not publish is.
+    /// An MQTT 5.0 publisher gets reason code 0x83 for a failure and 0x97 for a rejection. MQTT
+    /// 3.1.1 has neither: a failure closes the connection unacknowledged so that the client
+    /// resends. A rejection would recur, so it is acknowledged like an unauthorised publish.
     pub fn committed(&mut self, now: Millis, proposal: ProposalId, outcome: CommitOutcome) {
         self.counters.limits.retained += u64::from(outcome == CommitOutcome::Refused);
         let Some(id) = self.proposals.remove(&proposal) else { return };
@@ -58,7 +57,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// A PUBREC that refuses ends the exchange, so its identifier is free.
+    /// Frees the packet ID, because a negative PUBREC ends the QoS 2 exchange.
     fn forget_qos2(&mut self, id: ConnectionId, ack: PendingAck) {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         if let Some(session) = session.and_then(|slot| self.sessions.get_mut(slot)) {

@@ -1,4 +1,4 @@
-//! What an engine is told: the tables of `broker.toml`, and what its driver derives from them. Pure data.
+//! Engine configuration: `broker.toml` tables and values derived by the driver. Pure data.
 
 use std::sync::Arc;
 
@@ -10,50 +10,47 @@ use super::{AutoSubscription, DelayedLimits, DurabilityRule};
 use crate::topic::Rewrite;
 use crate::types::{NodeId, QoS};
 
-/// Limits that the engine holds its clients to.
+/// The settings and client limits of an engine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EngineConfig {
-    /// Random number of this engine, from which it derives assigned Client Identifiers and its
-    /// random choices.
+    /// The seed for assigned client IDs and other random choices.
     pub seed: u64,
     /// The engine's node.
     pub node: NodeId,
-    /// The engine's number among the workers of its node: the destination that it is to them.
+    /// The engine's worker index on its node, which other workers use as its destination.
     pub worker: u8,
     /// `[mqtt]`.
     pub mqtt: Mqtt,
-    /// `[sessions]`, after [`Sessions::within`] has filled in what follows from the memory budget.
+    /// `[sessions]`, with the defaults that [`Sessions::within`] derives from the memory budget.
     pub sessions: Sessions,
     /// `[retained]`.
     pub retained: Retained,
     /// `[redirect]`.
     pub redirect: Redirect,
-    /// This engine's share of `sessions.queued_bytes_total_max`. Messages count until they are
-    /// acknowledged, and in each session that they wait in.
+    /// This engine's share of `sessions.queued_bytes_total_max`. A message counts once per session
+    /// until it is acknowledged.
     pub queued_bytes_share: u64,
     /// Its share of `sessions.queued_messages_total_max`.
     pub queued_messages_share: u64,
     /// `limits.clients_max`; 0 is unlimited.
     pub clients_max: u32,
-    /// How fast the clients of each listener may publish, by its number; empty where none is
-    /// limited.
+    /// Publish rate limits by listener index; empty if no listener has any.
     pub listener_rates: Arc<[ListenerRates]>,
-    /// What the clients of each listener may use, by its number; empty where none differs.
+    /// MQTT options by listener index; empty if all use the defaults.
     pub listeners: Arc<[ListenerMqtt]>,
-    /// Other topics in place of those that clients name; the first rule that is for one decides.
+    /// Topic rewrite rules. The first match applies.
     pub rewrites: Arc<[Rewrite]>,
-    /// Subscriptions that every client is given at CONNECT which has the right to them.
+    /// Subscriptions added at CONNECT for every client that is authorised for them.
     pub auto_subscriptions: Arc<[AutoSubscription]>,
-    /// Topics whose messages of QoS 1 and 2 are acknowledged otherwise than when they are committed.
+    /// Per-topic overrides of when QoS 1 and 2 messages are acknowledged (default: on commit).
     pub durability_rules: Arc<[DurabilityRule]>,
-    /// What it holds for `$delayed` topics.
+    /// Limits for `$delayed` messages.
     pub delayed: DelayedLimits,
-    /// Whether the driver takes commands below `$CONTROL`. They are refused otherwise.
+    /// Whether the driver handles `$CONTROL` commands. Otherwise they are rejected.
     pub takes_commands: bool,
 }
 
-/// The defaults of `broker.toml`, but sessions and keep alive last as long as clients ask, and there
-/// is no memory budget.
+/// The `broker.toml` defaults, without a memory budget or caps on expiry and keep alive.
 impl Default for EngineConfig {
     fn default() -> Self {
         Self {
@@ -84,31 +81,31 @@ impl Default for EngineConfig {
 }
 
 impl EngineConfig {
-    /// The same with a change.
+    /// Returns the configuration with `change` applied.
     #[must_use]
     pub fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
         change(&mut self);
         self
     }
 
-    /// From accept until CONNECT is answered, TLS included.
+    /// The time allowed from accept to CONNACK, including the TLS handshake.
     #[must_use]
     pub fn connect_timeout_millis(&self) -> u64 {
         u64::from(self.mqtt.connect_timeout_seconds) * 1000
     }
 
-    /// With which QoS a message goes to a Subscription. Spec: MQTT 5.0 section 3.8.4 [MQTT-3.8.4-8].
+    /// The delivery QoS for a subscription. Spec: MQTT 5.0 section 3.8.4 [MQTT-3.8.4-8].
     pub(super) fn sent_qos(&self, published: QoS, subscribed: QoS) -> QoS {
         if self.mqtt.upgrade_outgoing_qos { subscribed } else { published.min(subscribed) }
     }
 
-    /// Whether the limit of bytes in flight can be reached within a window of so many messages.
+    /// Whether `window` messages can reach the in-flight byte limit.
     pub(super) fn may_fill_by_bytes(&self, window: u16) -> bool {
         let bytes = self.sessions.inflight_bytes_max;
         bytes != 0 && bytes < u64::from(window) * u64::from(self.mqtt.packet_bytes_max)
     }
 
-    /// Most bytes of a session that are sent and not acknowledged.
+    /// Maximum unacknowledged bytes per session.
     pub(super) fn in_flight_bytes(&self) -> usize {
         match self.sessions.inflight_bytes_max {
             0 => size(self.sessions.queued_bytes_max),
@@ -117,7 +114,7 @@ impl EngineConfig {
     }
 }
 
-/// A limit of bytes as a size in memory.
+/// Converts a byte limit to `usize`.
 pub(super) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }

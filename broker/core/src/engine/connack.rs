@@ -1,4 +1,4 @@
-//! CONNACK with Success: what the client is told, as far as it accepts that much.
+//! Builds and sends a successful CONNACK within the client's Maximum Packet Size.
 //!
 //! Spec: MQTT 5.0 section 3.2.
 
@@ -17,8 +17,8 @@ use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
 
 impl Engine {
-    /// Nothing may be sent before CONNACK, and CONNACK can't be [MQTT-3.2.0-1]: the client has not
-    /// come in, so it leaves no will.
+    /// Closes silently when CONNACK does not fit, as no packet may precede it [MQTT-3.2.0-1]. The
+    /// client was never accepted, so its will is dropped.
     pub(super) fn refuse_unanswered(&mut self, now: Millis, id: ConnectionId) {
         self.counters.connects_refused += 1;
         let reason = "the client's maximum packet size is too small for CONNACK";
@@ -28,8 +28,7 @@ impl Engine {
 }
 
 impl Deliveries<'_> {
-    /// `false` when the client does not accept a packet as long as the shortest that says all it
-    /// must know.
+    /// Returns `false` if even the minimal CONNACK exceeds the client's Maximum Packet Size.
     pub(super) fn send_connack(
         &mut self,
         id: ConnectionId,
@@ -85,7 +84,7 @@ impl Deliveries<'_> {
 }
 
 impl EngineConfig {
-    /// 3.1.1 cannot be told of another Keep Alive, so it keeps its own.
+    /// MQTT 3.1.1 has no Server Keep Alive, so those clients keep their requested value.
     pub(super) fn granted_keep_alive(
         &self,
         pending: &PendingConnect,
@@ -109,8 +108,7 @@ impl EngineConfig {
     }
 }
 
-/// The packet, then without what the client can do without: it gets no hint for response topics, and
-/// sets no Topic Aliases.
+/// The full CONNACK, then shorter fallbacks without Response Information and topic aliases.
 fn shorter_each_time(packet: ConnAck<'_>) -> [ConnAck<'_>; 3] {
     let properties = ConnAckProperties { response_information: None, ..packet.properties };
     let without_hint = ConnAck { properties, ..packet };

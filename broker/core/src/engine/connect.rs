@@ -1,4 +1,4 @@
-//! CONNECT: from the packet to an authenticated client that claims its identifier.
+//! Handles CONNECT: validation, authentication and the client ID claim.
 //!
 //! Spec: MQTT 5.0 section 3.1.
 
@@ -26,7 +26,7 @@ use crate::router::Message;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
 impl Engine {
-    /// Takes a CONNECT in; a client that cannot be served gets a CONNACK that says why.
+    /// Handles a CONNECT. A rejected client gets a CONNACK with the reason.
     pub(super) fn handle_connect(&mut self, now: Millis, id: ConnectionId, connect: &Connect<'_>) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         connection.version = connect.version;
@@ -128,7 +128,7 @@ impl Engine {
         })
     }
 
-    /// Answers [`Effect::Authenticate`]. Nothing happens if the connection is gone.
+    /// Completes [`Effect::Authenticate`]. Does nothing if the connection has closed.
     pub fn authenticated(&mut self, now: Millis, connection: ConnectionId, outcome: AuthOutcome) {
         let Some(state) = self.connections.get_mut(connection) else { return };
         let Stage::Authenticating(pending) = &mut state.stage else { return };
@@ -151,7 +151,7 @@ impl Engine {
         if self.config.options(state.listener).username_as_client_id && !pending.client_id.is_http()
         {
             let Some(name) = realm::name_of(identity.username.as_deref()) else {
-                let reason = "the listener takes the user name as client identifier, and got none";
+                let reason = "a username is required: this listener uses it as the client ID";
                 self.note(now, connection, ClientEventKind::Refused, reason);
                 return self.turn_away(now, connection, ReasonCode::NotAuthorized);
             };
@@ -200,7 +200,7 @@ impl Engine {
         };
     }
 
-    /// Answers bytes that are no CONNECT, if their version can be made out.
+    /// Responds to a malformed CONNECT, if its protocol version can be determined.
     pub(super) fn refuse_connect_bytes(
         &mut self,
         now: Millis,
@@ -209,7 +209,7 @@ impl Engine {
         error: &DecodeError,
     ) {
         let version = error.refusal_version().or_else(|| connect_version(bytes));
-        // 3.1.1 closes without an answer, but for the version. [MQTT-3.1.2-2], section 4.8
+        // 3.1.1 gets CONNACK only for an unsupported version. [MQTT-3.1.2-2], section 4.8
         let is_answered = match version {
             Some(ProtocolVersion::V5) => true,
             Some(ProtocolVersion::V31 | ProtocolVersion::V311) => error.refusal_version().is_some(),
@@ -224,14 +224,14 @@ impl Engine {
                 self.refuse_connect(now, id, *error);
             }
             _ => {
-                let reason = format!("what came is no valid CONNECT: {error}");
+                let reason = format!("invalid CONNECT packet: {error}");
                 self.note(now, id, ClientEventKind::Refused, reason);
                 self.close(now, id, None, WillFate::Dropped);
             }
         }
     }
 
-    /// As [`Self::turn_away`]; the log is told why.
+    /// Like [`Self::turn_away`], and also logs the reason.
     pub(super) fn refuse_connect(
         &mut self,
         now: Millis,
@@ -241,7 +241,7 @@ impl Engine {
         self.refuse_user(now, id, None, fault);
     }
 
-    /// As [`Self::refuse_connect`], for a user that the connection's stage does not hold.
+    /// Like [`Self::refuse_connect`], for a username that is not stored in the connection.
     pub(super) fn refuse_user(
         &mut self,
         now: Millis,
@@ -254,7 +254,7 @@ impl Engine {
         self.turn_away(now, id, fault);
     }
 
-    /// CONNACK with a failure, and close. [MQTT-3.2.2-7]
+    /// Sends a failure CONNACK and closes the connection. [MQTT-3.2.2-7]
     pub(super) fn turn_away(&mut self, now: Millis, id: ConnectionId, fault: impl Into<Fault>) {
         self.counters.connects_refused += 1;
         let fault = fault.into();
@@ -263,7 +263,7 @@ impl Engine {
         self.emit_connack(now, id, Attempt::InStage, fault.reason_code());
         let is_told = match self.config.mqtt.profile {
             Profile::Dunlin => true,
-            // Mosquitto has no words for who is one too many.
+            // Mosquitto sends no CONNACK at its connection limit.
             Profile::Mosquitto => fault.reason_code() != ReasonCode::QuotaExceeded,
         };
         let is_v5 = self.connections.version(slot_of(id)).is_v5();
@@ -277,8 +277,8 @@ impl Engine {
 }
 
 impl EngineConfig {
-    /// A client before 5.0 can't be told of another Keep Alive. Mosquitto refuses it; the native profile
-    /// lets it keep the one that it asks for.
+    /// MQTT 3 has no Server Keep Alive. The Mosquitto profile rejects a client above the limit; the
+    /// native profile accepts the requested value.
     fn check_keep_alive(&self, connect: &Connect<'_>) -> Result<(), ReasonCode> {
         let (asked, most) = (connect.keep_alive_seconds, self.mqtt.keep_alive_max_seconds);
         let is_refused = most > 0
@@ -297,7 +297,7 @@ impl Connections {
     }
 }
 
-/// In 3.1.1 Clean Session says both how the session begins and when it ends.
+/// In MQTT 3.1.1, Clean Session determines both Clean Start and the session expiry.
 pub(super) fn asked_expiry_seconds(connect: &Connect<'_>) -> u32 {
     match (connect.version.is_v5(), connect.clean_start) {
         (true, _) => connect.properties.session_expiry_seconds.unwrap_or(0),
@@ -306,13 +306,13 @@ pub(super) fn asked_expiry_seconds(connect: &Connect<'_>) -> u32 {
     }
 }
 
-/// Whether 3.1.1 has no return code that says this, so that the connection is closed without CONNACK.
-/// [MQTT-3.2.2-6]
+/// Whether MQTT 3.1.1 lacks an equivalent return code, so that the connection is closed without
+/// CONNACK. [MQTT-3.2.2-6]
 const fn has_no_return_code(reason_code: ReasonCode) -> bool {
     matches!(reason_code, ReasonCode::QoSNotSupported | ReasonCode::RetainNotSupported)
 }
 
-/// Whether what was found under an earlier policy holds under the current one.
+/// Checks that a login accepted under an earlier policy is valid under the current one.
 pub(super) fn recheck(
     current: &Policy,
     earlier: &Policy,
@@ -334,13 +334,13 @@ pub(super) fn recheck(
             let pinned = before.and_then(|before| before.pinned_key.as_ref());
             now.certificate && pinned.is_none_or(|key| now.pinned_key.as_ref() == Some(key))
         }
-        // A guest or an outside user, whom the policy admits.
+        // A guest or an external user that the policy allows.
         (AuthProof::Certificate | AuthProof::Source | AuthProof::None, _) => true,
     };
     if holds { Ok(()) } else { Err(ReasonCode::NotAuthorized) }
 }
 
-/// The Will Message as it is kept, with the interval that starts when it is published.
+/// Converts the will to its stored form. Its expiry interval starts on publication.
 fn will(
     connect: &Connect<'_>,
     options: &ListenerMqtt,
@@ -349,7 +349,7 @@ fn will(
     let Some(will) = &connect.will else { return Ok(None) };
     let topic = options.mounted(will.topic, config.mqtt.topic_levels_max as usize)?;
     if topic.starts_with(CONTROL_PREFIX) {
-        // It could never be published: better said now than found out when it is needed.
+        // The will could never be published, so fail early.
         return Err(ReasonCode::NotAuthorized);
     }
     let publish = Publish {

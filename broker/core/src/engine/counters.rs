@@ -1,8 +1,8 @@
-//! Plain numbers that the driver reads for `/metrics`. Pure data.
+//! Engine counters and gauges that the driver exports at `/metrics`. Pure data.
 
 use crate::codec::ReasonCode;
 
-/// What an engine has done since it started, and what it holds now.
+/// An engine's cumulative counters and current gauges.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Bytes handed to [`receive`](super::Engine::receive).
@@ -13,9 +13,9 @@ pub struct Counters {
     pub publishes_received: [u64; 3],
     /// PUBLISH packets appended to clients' output, by QoS; redeliveries included.
     pub publishes_sent: [u64; 3],
-    /// Bytes of payload in the PUBLISH packets received.
+    /// Payload bytes received in PUBLISH packets.
     pub payload_bytes_received: u64,
-    /// Bytes of payload in those appended to clients' output.
+    /// Payload bytes appended to clients' output.
     pub payload_bytes_sent: u64,
     /// Packets of other types received from clients.
     pub other_packets_received: u64,
@@ -25,60 +25,59 @@ pub struct Counters {
     pub forwards_sent: u64,
     /// Messages taken from forward batches.
     pub forwards_received: u64,
-    /// Messages of Shared Subscriptions that went to another member, since the one that was to get
-    /// them has left.
+    /// Shared subscription messages redispatched because the selected member left.
     pub shared_redispatched: u64,
     /// Messages not accepted or not delivered.
     pub dropped: Dropped,
-    /// Times that a limit refused something or granted less than was asked for.
+    /// Requests rejected or capped by a limit.
     pub limits: Limits,
-    /// Times that a client's input had to wait as memory was scarce.
+    /// Times that a client was paused by memory backpressure.
     pub pressure_pauses: u64,
-    /// Times that a client's input had to wait for its quota.
+    /// Times that a client was paused by a rate limit.
     pub quota_pauses: u64,
-    /// CONNECT packets received that could be read.
+    /// Well-formed CONNECT packets received.
     pub connects_received: u64,
     /// CONNECT packets accepted.
     pub connects_accepted: u64,
     /// CONNECT packets refused.
     pub connects_refused: u64,
-    /// Topic Filters of SUBSCRIBE packets that their clients had no right to.
+    /// Topic filters in SUBSCRIBE packets that were not authorised.
     pub subscriptions_denied: u64,
-    /// Network Connections now, before CONNECT included.
+    /// Open connections, including those that await CONNECT.
     pub connections: u64,
-    /// Sessions now, those of offline clients included.
+    /// Current sessions, including offline ones.
     pub sessions: u64,
-    /// Sessions now whose clients are connected.
+    /// Current sessions with a connected client.
     pub clients_connected: u64,
-    /// Sessions that ended as their expiry interval had passed.
+    /// Sessions that have expired.
     pub sessions_expired: u64,
-    /// Subscriptions now, shared ones included.
+    /// Current subscriptions, including shared ones.
     pub subscriptions: u64,
-    /// Shared Subscriptions now, counted once for each member.
+    /// Current shared subscriptions, counted once per member.
     pub shared_subscriptions: u64,
-    /// Subscriptions to streams now.
+    /// Current stream subscriptions.
     pub stream_readers: u64,
-    /// Messages of streams that were sent to them, or proposed for their durable queues.
+    /// Stream messages sent to readers, or proposed for their durable queues.
     pub stream_messages_sent: u64,
-    /// Times that retention has overtaken one of them.
+    /// Times that retention removed messages before a stream reader had read them.
     pub stream_readers_overtaken: u64,
-    /// Messages that wait in sessions now.
+    /// Messages currently queued in sessions.
     pub queued_messages: u64,
-    /// Their bytes.
+    /// The size of the queued messages.
     pub queued_bytes: u64,
-    /// Messages of `$delayed` topics that are held now.
+    /// Pending `$delayed` messages.
     pub delayed_messages: u64,
-    /// Their bytes.
+    /// The size of the pending `$delayed` messages.
     pub delayed_bytes: u64,
     /// Bytes of messages sent and kept until they are acknowledged.
     pub in_flight_bytes: u64,
-    /// Bytes in clients' buffers, in and out, when memory was looked at last.
+    /// Bytes in clients' input and output buffers at the last memory check.
     pub buffered_bytes: u64,
-    /// The part of those that came from publishers who wait until memory is not scarce.
+    /// The buffered input bytes of publishers paused by memory backpressure.
     pub pressed_bytes: u64,
-    /// Packets on their way to clients, not written yet, when values were told last.
+    /// Outbound packets not yet written, as of the last `$SYS` update.
     pub output_packets: u64,
-    /// Their bytes.
+    /// The size of the unwritten packets.
     pub output_bytes: u64,
 }
 
@@ -91,57 +90,56 @@ pub struct Dropped {
     pub receive_denied: u64,
     /// The session's queue was full.
     pub queue_full: u64,
-    /// QoS 0 to a connection that does not keep up.
+    /// A QoS 0 message was dropped for a slow consumer.
     pub slow_consumer: u64,
     /// The Message Expiry Interval had passed.
     pub expired: u64,
     /// Larger than the receiver's Maximum Packet Size.
     pub too_large: u64,
-    /// A forward batch could not be read to its end.
+    /// A forwarded batch was malformed.
     pub forward_malformed: u64,
-    /// A `$delayed` topic that can't be read, or as many such messages are held as may be.
+    /// The `$delayed` topic was malformed, or the delayed message limit was reached.
     pub delayed_refused: u64,
-    /// It would have to be kept, and the disk is nearly full.
+    /// The message needed storing, but the disk was nearly full.
     pub disk_full: u64,
-    /// The group of the Shared Subscription had no member any more.
+    /// The shared subscription had no members left.
     pub no_shared_member: u64,
-    /// A new Subscription did not get a retained message, since its publisher has lost the right.
+    /// A retained message was withheld because its publisher is no longer authorised.
     pub retained_withheld: u64,
-    /// A schema has refused it.
+    /// A schema rejected the message.
     pub schema_refused: u64,
-    /// An extension has refused it or failed on it, for all receivers or for one.
+    /// An extension rejected the message or failed on it, for one receiver or all.
     pub extension_refused: u64,
 }
 
-/// Times that a limit refused something or granted less than was asked for, by limit. What is
-/// dropped is in [`Dropped`].
+/// Requests rejected or capped, by limit. Dropped messages are counted in [`Dropped`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// A packet was larger than accepted.
+    /// A packet exceeded the maximum size.
     pub packet_bytes: u64,
-    /// A client did not keep to the Receive Maximum.
+    /// A client exceeded the Receive Maximum.
     pub receive_maximum: u64,
     /// A Topic Name or Topic Filter had too many levels.
     pub topic_levels: u64,
-    /// A session had as many Subscriptions as it may have.
+    /// A session reached its subscription limit.
     pub subscriptions: u64,
-    /// A retained message was not taken, as there were as many as there may be.
+    /// A retained message was rejected because the store was full.
     pub retained: u64,
-    /// A Session Expiry Interval was granted that is less than the one asked for.
+    /// A requested Session Expiry Interval was capped.
     pub session_expiry: u64,
-    /// A Keep Alive was set that is less than the one asked for.
+    /// A requested Keep Alive was capped.
     pub keep_alive: u64,
     /// A client set a Topic Alias above the maximum.
     pub topic_alias: u64,
-    /// A client was not in, by the connect timeout.
+    /// A client did not finish connecting within the connect timeout.
     pub connect_timeout: u64,
-    /// A client was refused, as there were as many durable sessions as there may be.
+    /// A client was rejected at the durable session limit.
     pub durable_sessions: u64,
-    /// The cluster could not keep a will, so only its broker has it.
+    /// A will could not be replicated, so only its broker has it.
     pub wills: u64,
-    /// A message was given a shorter Message Expiry Interval than it asked for, or one at all.
+    /// A Message Expiry Interval was capped or imposed.
     pub message_expiry: u64,
-    /// A retained message is kept for less time than it asked for.
+    /// A retained message's lifetime was capped.
     pub retained_expiry: u64,
 }
 
@@ -168,7 +166,7 @@ impl std::ops::Add for Limits {
 }
 
 impl Limits {
-    /// Counts the reason that a connection ends for, if it is a limit.
+    /// Counts a disconnect if a limit caused it.
     pub(crate) const fn count(&mut self, reason_code: ReasonCode) {
         match reason_code {
             ReasonCode::PacketTooLarge => self.packet_bytes += 1,
@@ -179,8 +177,8 @@ impl Limits {
         }
     }
 
-    /// Counts the reason that a Subscription is refused for, if it is a limit. The decoder lets
-    /// no other filter through that is not valid.
+    /// Counts a rejected subscription if a limit caused it. The decoder has already rejected
+    /// filters that are invalid for other reasons.
     pub(crate) const fn count_subscription(&mut self, reason_code: ReasonCode) {
         match reason_code {
             ReasonCode::QuotaExceeded => self.subscriptions += 1,

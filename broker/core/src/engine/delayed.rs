@@ -1,9 +1,8 @@
-//! `$delayed/<seconds>/<topic>`: messages that are held and published later.
+//! Delayed publishing through `$delayed/<seconds>/<topic>`.
 //!
-//! Those of QoS 1 and 2 are kept by the replicated state where there is one. All others are the
-//! engine's, not the session's: they stay when their publisher leaves and comes back elsewhere, and
-//! end with the process. Who may publish is asked twice, when the message comes and, by the policy
-//! of that time, when it goes.
+//! QoS 1 and 2 messages are stored in the replicated state, if there is one. The engine holds all
+//! others in memory: they outlive the publisher's session, but not the process. A message is
+//! authorised on receipt, and again under the then-current policy when it is due.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -26,26 +25,25 @@ use crate::state::DelayLimits;
 use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis, QoS};
 
-/// How these topics begin.
 const PREFIX: &str = "$delayed/";
-/// Messages published in one pass; others wait for the next, which follows at once.
+/// Maximum messages published per event-loop iteration. The next one follows immediately.
 const PASS_MESSAGES_MAX: usize = 256;
 
-/// What an engine may hold.
+/// An engine's limits for delayed messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DelayedLimits {
-    /// Most messages; 0: nothing is delayed, and the topics mean nothing.
+    /// Maximum number of messages. 0 disables the special handling of `$delayed` topics.
     pub messages_max: usize,
-    /// Most bytes of topics, properties and payloads.
+    /// Maximum total size of topics, properties and payloads.
     pub bytes_max: usize,
     /// Longest delay, in seconds.
     pub seconds_max: u32,
-    /// What the replicated state may hold in all, of QoS 1 and 2.
+    /// Cluster-wide limits for QoS 1 and 2 messages in the replicated state.
     pub kept: DelayLimits,
 }
 
 impl DelayedLimits {
-    /// Nothing is delayed.
+    /// Disables delayed publishing.
     pub const NONE: Self = Self {
         messages_max: 0,
         bytes_max: 0,
@@ -54,7 +52,7 @@ impl DelayedLimits {
     };
 }
 
-/// The messages that are held, by their time and in their order.
+/// Pending delayed messages, ordered by due time and then by arrival.
 #[derive(Debug, Default)]
 pub(super) struct Delayed {
     pub(super) messages: BTreeMap<DelayedKey, Held>,
@@ -63,7 +61,7 @@ pub(super) struct Delayed {
 
 #[derive(Debug)]
 pub(super) struct Held {
-    /// Under its real topic.
+    /// The message, without the `$delayed` topic prefix.
     pub(super) message: Message,
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
@@ -81,7 +79,7 @@ impl Delayed {
         self.messages.values().filter(|held| held.is_of(person)).map(|held| &held.message)
     }
 
-    /// When the first of them is due.
+    /// The earliest due time.
     pub(super) fn next(&self) -> Option<Millis> {
         self.messages.first_key_value().map(|((at, _), _)| *at)
     }
@@ -97,7 +95,7 @@ pub(super) fn parse(topic: &str) -> Option<(u32, &str)> {
 }
 
 impl Engine {
-    /// Holds a message. Gives the reason code of its acknowledgement, and what that waits for.
+    /// Stores a delayed message. Returns its reason code and any proposal to await.
     pub(super) fn delay(
         &mut self,
         now: Millis,
@@ -106,7 +104,7 @@ impl Engine {
     ) -> (ReasonCode, Option<ProposalId>) {
         let reason_code = match self.hold(now, slot, publish) {
             Ok(proposal) => {
-                let why = "it is held until its delay has passed";
+                let why = "held until its delay has passed";
                 self.outputs().tap(|tap| tap.taken(slot, publish, TraceVerdict::Queued, why));
                 return (ReasonCode::Success, proposal);
             }
@@ -156,7 +154,7 @@ impl Engine {
         Ok(None)
     }
 
-    /// No source can be asked when the message is due, so only a rule allows it.
+    /// Only an ACL can allow it: the identity provider cannot be queried when it is due.
     pub(super) fn may_delay(client: &Authorizer, seconds: u32, publish: &Publish<'_>) -> bool {
         let Publish { topic, qos, retain, .. } = *publish;
         Self::may_publish(client, topic)
@@ -165,14 +163,14 @@ impl Engine {
             && !client.is_asked(Action::Publish, topic)
     }
 
-    /// Whether this engine may hold one more message, of so many bytes.
+    /// Whether another delayed message of this size fits within the engine's limits.
     pub(super) fn has_delayed_room(&self, bytes: u64) -> bool {
         let limits = self.config.delayed;
         self.delayed.messages.len() < limits.messages_max
             && self.counters.delayed_bytes + bytes <= limits.bytes_max as u64
     }
 
-    /// Takes a delayed message out, so that it is never published.
+    /// Cancels a delayed message and returns it.
     pub fn delete_delayed(&mut self, key: DelayedKey) -> Option<Message> {
         let held = self.delayed.messages.remove(&key)?;
         self.counters.delayed_messages -= 1;
@@ -188,7 +186,7 @@ impl Engine {
         }
     }
 
-    /// Publishes what is due.
+    /// Publishes the delayed messages that are due.
     pub(super) fn publish_delayed(&mut self, now: Millis) {
         for _ in 0..PASS_MESSAGES_MAX {
             let has_room = self.takes_due();
@@ -214,7 +212,9 @@ impl Engine {
         let source = Source("a delayed message", client_id.as_str(), username);
         if !author.may_publish(&self.policy, &publish) {
             self.counters.dropped.count(DropReason::PublishDenied);
-            self.outputs().tap(|tap| tap.withheld(source, &publish, "its user has lost the right"));
+            self.outputs().tap(|tap| {
+                tap.withheld(source, &publish, "its user is no longer authorised to publish it")
+            });
             return;
         }
         if message.expires_at() <= now {
@@ -238,7 +238,7 @@ impl EngineConfig {
         Some((seconds, self.rewritten_topic(topic).map_or(Cow::Borrowed(topic), Cow::Owned)))
     }
 
-    /// Whether a message to this topic is to be held.
+    /// Whether this topic requests delayed publishing.
     pub(super) fn is_delayed(&self, topic: &str) -> bool {
         self.delayed.messages_max > 0 && topic.starts_with(PREFIX)
     }

@@ -1,4 +1,4 @@
-//! Messages to sessions: at once if the client can take them, else into the session's queue.
+//! Delivers messages to sessions: sends them immediately if possible, or else queues them.
 
 use broker_policy::Action;
 
@@ -25,8 +25,8 @@ pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
 }
 
 impl Engine {
-    /// Sends what waits in a session, as far as the client's window and its reading allow: first
-    /// what an earlier connection left unacknowledged, then the queue, then retained messages.
+    /// Sends a session's pending messages while the in-flight window and output buffer allow: first
+    /// retransmissions, then the queue, then retained messages.
     pub(super) fn pump(&mut self, now: Millis, slot: SessionSlot) {
         self.readers.room_at(slot);
         let Some(session) = self.sessions.get(slot) else { return };
@@ -47,7 +47,7 @@ impl Engine {
         self.send_retained(now, slot);
     }
 
-    /// Sends the message that has waited longest.
+    /// Sends the oldest queued message.
     fn send_queued(&mut self, now: Millis, slot: SessionSlot, connection: ConnectionSlot) -> bool {
         let Some(state) = self.connections.at(connection) else { return false };
         let Some(session) = self.sessions.get_mut(slot) else { return false };
@@ -80,7 +80,7 @@ impl Engine {
             self.counters.dropped.count(DropReason::Expired);
             self.deliveries().emit_expired(now, slot, &delivery.message);
         } else if is_denied && delivery.share.is_some() {
-            // Another member may have the right still.
+            // Another group member may still be authorised.
             self.redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
@@ -107,7 +107,7 @@ impl Deliveries<'_> {
         let ids = target.subscription_ids.as_deref().unwrap_or_default();
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         if session.durable.is_some() {
-            // The replicated state delivers QoS 1 and 2, except the broker's own values, which it repeats.
+            // The replicated state delivers QoS 1 and 2, except periodic `$SYS` values.
             let is_kept = outgoing.publish.qos.min(target.qos) != QoS::AtMostOnce;
             if is_kept && !is_of_broker(outgoing.publish.topic) {
                 return;
@@ -170,7 +170,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// A message that is too large for the client leaves its window.
+    /// Removes a message that is too large for the client from the in-flight window.
     pub(super) fn take_back(&mut self, slot: SessionSlot, packet_id: PacketId) {
         if let Some(session) = self.sessions.get_mut(slot) {
             session.in_flight.withdraw(packet_id);
@@ -178,7 +178,7 @@ impl Deliveries<'_> {
         self.use_up_packet_id(slot);
     }
 
-    /// Mosquitto gives a message its identifier before it finds that the client can't have it.
+    /// Consumes a packet ID for an undeliverable message, as Mosquitto does.
     fn use_up_packet_id(&mut self, slot: SessionSlot) {
         if self.config.mqtt.profile == Profile::Mosquitto
             && let Some(session) = self.sessions.get_mut(slot)
@@ -187,7 +187,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Brings the engine's total up to date with what a session keeps in flight.
+    /// Updates the engine's in-flight total after a change to this session.
     pub(super) fn count_in_flight(&mut self, slot: SessionSlot) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let bytes = session.in_flight.bytes() as u64;
@@ -217,7 +217,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Counts a message that a session does not get, and has it told if it is the first.
+    /// Counts a dropped message, and reports the session's first drop to the driver.
     fn drop_message(&mut self, slot: SessionSlot, reason: DropReason) {
         self.counters.dropped.count(reason);
         let Some(session) = self.sessions.get_mut(slot) else { return };
@@ -251,7 +251,7 @@ impl Deliveries<'_> {
             Some(Resend::PubRel(packet_id)) => Some((packet_id, None)),
             Some(Resend::Publish(packet_id, delivery)) => Some((packet_id, Some(delivery.clone()))),
         };
-        // What can't be sent any more was let go.
+        // Messages that can no longer be sent were discarded.
         self.count_in_flight(slot);
         let (packet_id, delivery) = match resend {
             None => return false,
@@ -271,7 +271,7 @@ impl Deliveries<'_> {
         true
     }
 
-    /// Sends a message for the first time; the window has room if its QoS needs that.
+    /// Sends a message for the first time. QoS 1 and 2 require a free in-flight slot.
     pub(super) fn start_delivery(
         &mut self,
         now: Millis,
@@ -297,7 +297,7 @@ impl Deliveries<'_> {
         self.count_in_flight(slot);
     }
 
-    /// Whether the session's window has room for one more message, of so many bytes.
+    /// Whether another message of this size fits in the session's in-flight window.
     pub(super) fn has_window(&self, slot: SessionSlot, window: u16, bytes: usize) -> bool {
         self.sessions.get(slot).is_some_and(|session| {
             session.in_flight.has_room(window)
@@ -383,7 +383,7 @@ impl Outputs<'_> {
         Sent::TooLarge
     }
 
-    /// Whether a connection takes messages that can also wait.
+    /// Whether the output buffer has space for messages that could be queued instead.
     pub(super) fn has_room(&self, connection: ConnectionSlot) -> bool {
         self.connections.at(connection).is_some_and(|connection| {
             connection.is_open()
@@ -410,7 +410,7 @@ impl Outputs<'_> {
 }
 
 impl Sessions {
-    /// Nothing waits any more that was let in under earlier rights.
+    /// Stops rechecking ACLs once no message queued under an earlier policy remains.
     fn end_recheck(&mut self, slot: SessionSlot) {
         if let Some(session) = self.get_mut(slot)
             && session.queue.is_empty()
@@ -422,20 +422,19 @@ impl Sessions {
 }
 
 impl EngineConfig {
-    /// Whether a message that is sent now may be kept until it is acknowledged: within the limits
-    /// of its session and of the engine.
+    /// Whether session and engine limits allow storing a message until it is acknowledged.
     pub(super) fn may_keep(&self, totals: &Counters, session: &Session, bytes: usize) -> bool {
         self.has_room_in_total(totals, bytes)
             && session.in_flight.keeps(bytes, self.in_flight_bytes())
     }
 
-    /// Whether all sessions together may hold so many more bytes.
+    /// Whether `bytes` more fit within the limit shared by all sessions.
     const fn has_room_in_total(&self, totals: &Counters, bytes: usize) -> bool {
         let held = totals.queued_bytes + totals.in_flight_bytes;
         held + bytes as u64 <= self.queued_bytes_share
     }
 
-    /// Whether all queues together may hold one more message, of so many bytes.
+    /// Whether another message of this size fits within the limits shared by all queues.
     pub(super) const fn may_queue_in_total(&self, totals: &Counters, bytes: usize) -> bool {
         self.has_room_in_total(totals, bytes) && totals.queued_messages < self.queued_messages_share
     }

@@ -1,4 +1,4 @@
-//! What the engine and its driver tell each other beside bytes. Pure data.
+//! Effects that the engine requests from its IO driver, and their outcomes. Pure data.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::session::{RestMessage, SessionState};
 use crate::state::OperationOutcome;
 use crate::types::{Claim, ClientId, ConnectionId, ProposalId, ProtocolVersion};
 
-/// Numbers the proposals of one engine.
+/// Allocates an engine's proposal IDs.
 #[derive(Debug, Default)]
 pub(super) struct ProposalIds(u64);
 
@@ -26,172 +26,167 @@ impl ProposalIds {
     }
 }
 
-/// Something the driver must do. Effects are in order and each is handed out once.
+/// An action for the driver to perform. Effects are returned in order, exactly once.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
-    /// Write out what [`output`](super::Engine::output) still holds, close the Network Connection,
-    /// then call [`connection_closed`](super::Engine::connection_closed). Until that call the
-    /// identifier stays taken; bytes that still arrive are ignored.
+    /// Flush [`output`](super::Engine::output), close the socket, then call
+    /// [`connection_closed`](super::Engine::connection_closed). Until then the connection ID stays
+    /// reserved, and further input is ignored.
     Close {
         /// The connection.
         connection: ConnectionId,
     },
-    /// Check who it is; answer with [`authenticated`](super::Engine::authenticated).
+    /// Authenticate the client, then call [`authenticated`](super::Engine::authenticated).
     Authenticate {
         /// The connection.
         connection: ConnectionId,
-        /// What the client presents.
+        /// The client's credentials.
         request: Box<AuthRequest>,
     },
-    /// Ask the client's source of identity; answer with [`answered`](super::Engine::answered), or
-    /// [end the login](super::Engine::end_login). A connection has at most two open questions.
+    /// Query the client's identity provider, then call [`answered`](super::Engine::answered) or
+    /// [`end_login`](super::Engine::end_login). A connection has at most two pending queries.
     Ask {
         /// The connection.
         connection: ConnectionId,
-        /// What the client is to do.
+        /// The action to authorise.
         action: Action,
         /// One topic, or the filters of one SUBSCRIBE.
         topics: Vec<Box<str>>,
     },
-    /// An exchange of AUTH packets begins: say what comes next by
-    /// [`exchanged`](super::Engine::exchanged).
+    /// Start enhanced authentication, then call [`exchanged`](super::Engine::exchanged).
     BeginExchange {
         /// The connection.
         connection: ConnectionId,
-        /// What the client presents.
+        /// The client's authentication method and initial data.
         request: Box<ExchangeRequest>,
     },
-    /// The client goes on: answer as before.
+    /// Continue enhanced authentication, then call `exchanged` again.
     ContinueExchange {
         /// The connection.
         connection: ConnectionId,
         /// Its Authentication Data.
         data: Box<[u8]>,
     },
-    /// Ask the arbiter for the Client Identifier, have an earlier holder's engine
-    /// [`hand_over`](super::Engine::hand_over), and answer with
-    /// [`claimed`](super::Engine::claimed).
+    /// Claim the client ID from the arbiter, call [`hand_over`](super::Engine::hand_over) on the
+    /// previous owner's engine, then call [`claimed`](super::Engine::claimed).
     Claim {
         /// The connection.
         connection: ConnectionId,
-        /// What it claims.
+        /// The client ID to claim.
         client_id: ClientId,
         /// Whether an earlier session is to be discarded: pass it on to `hand_over`.
         clean_start: bool,
     },
-    /// The connection has gone before its claim was answered: nobody waits for the identifier any
-    /// more. The claim is answered all the same, with [`ClaimOutcome::Granted`] where it was too
-    /// late.
+    /// Cancel the pending claim of a closed connection. The claim must still be completed, with
+    /// [`ClaimOutcome::Granted`] if it is too late to cancel.
     Withdraw {
-        /// Who claimed it.
+        /// The connection that made the claim.
         connection: ConnectionId,
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
     },
-    /// A connection is not let in, for a reason other than an answer to [`Effect::Authenticate`]: say so.
+    /// Log a connection that was rejected other than through [`Effect::Authenticate`].
     Refused {
-        /// Which.
+        /// The rejected connection.
         connection: ConnectionId,
-        /// Its Client Identifier, where it has got that far.
+        /// The client ID, if already known.
         client_id: Option<ClientId>,
-        /// Its user; before authentication, the name that its CONNECT gives.
+        /// The authenticated user, or else the username in CONNECT.
         username: Option<Arc<str>>,
-        /// Why, in words.
+        /// A human-readable reason.
         reason: Cow<'static, str>,
     },
-    /// A client lacks the right to what it tries: say so.
+    /// Log an authorisation failure.
     Denied {
         /// Its connection.
         connection: Option<ConnectionId>,
-        /// Who.
+        /// The client ID.
         client_id: ClientId,
-        /// Whose rights it has.
+        /// The user whose ACLs apply.
         username: Option<Arc<str>>,
-        /// What it tries.
+        /// The denied action.
         action: Action,
         /// The topic, or the topic filter.
         topic: Box<str>,
     },
-    /// Carry out a client's commands; answer with [`answer_command`](super::Engine::answer_command).
+    /// Run a client's commands, then call [`answer_command`](super::Engine::answer_command).
     Control(Box<ControlMessage>),
-    /// A session begins to lose messages, as its client takes them more slowly than they come: say so.
-    /// It is told again once its queue has been empty.
+    /// Log that a slow consumer has started losing messages. Not repeated until its queue drains.
     Dropping {
-        /// Whose session.
+        /// The session's client ID.
         client_id: ClientId,
     },
-    /// A Subscription to a stream is refused, overtaken or ended: say so.
+    /// Log that a stream subscription was rejected, lost messages to retention, or was ended.
     ReaderTrouble {
-        /// Whose.
+        /// The reader's client ID.
         client_id: ClientId,
         /// Its whole Topic Filter.
         filter: Box<str>,
-        /// What has happened, in words.
+        /// A human-readable description.
         what: Box<str>,
     },
-    /// The session is gone from this engine; the claim may be forgotten if it is still the newest.
+    /// Release the claim of a session that has left this engine, unless it was superseded.
     Release {
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The claim that was held.
         claim: Claim,
     },
-    /// A session that came here by [`ClaimOutcome::Granted`] is heard everywhere by now: have the engine
-    /// that it was taken from [`give_rest`](super::Engine::give_rest), and answer with
-    /// [`rest_fetched`](super::Engine::rest_fetched), at the latest after three seconds.
+    /// The filters of a session received through [`ClaimOutcome::Granted`] have propagated. Call
+    /// [`give_rest`](super::Engine::give_rest) on its previous engine, then
+    /// [`rest_fetched`](super::Engine::rest_fetched) here within three seconds.
     FetchRest {
-        /// The claim that the session came under.
+        /// The claim under which the session was received.
         claim: Claim,
     },
-    /// The answer to [`give_rest`](super::Engine::give_rest).
+    /// The result of [`give_rest`](super::Engine::give_rest).
     Rest {
-        /// The claim that the session was taken under.
+        /// The claim under which the session was handed over.
         claim: Claim,
-        /// What came here since, in order.
+        /// The messages received since the handover, in order.
         messages: Vec<RestMessage>,
     },
-    /// The set of filters that sessions of this engine hold has changed: tell the other workers
-    /// and nodes; when all have it, answer with
-    /// [`interest_confirmed`](super::Engine::interest_confirmed).
+    /// Advertise this engine's filter changes to the other workers and nodes. When all have
+    /// acknowledged, call [`interest_confirmed`](super::Engine::interest_confirmed).
     Interest {
-        /// The number of this change.
+        /// The sequence number of this change.
         seq: InterestSeq,
-        /// What changed, in order. Nothing: all are to answer nevertheless, after what they have sent
-        /// here until then.
+        /// The changes, in order. An empty list is a barrier: peers acknowledge it after all
+        /// messages that they have already forwarded here.
         changes: Vec<InterestChange>,
     },
-    /// Have the cluster commit the change; answer with [`committed`](super::Engine::committed).
+    /// Propose the change to Raft, then call [`committed`](super::Engine::committed).
     Propose {
-        /// Names it in the answer.
+        /// Correlates the outcome with this proposal.
         proposal: ProposalId,
         /// The change.
         change: Box<RetainedChange>,
     },
-    /// Have the cluster carry out operations on durable sessions; answer with
-    /// [`sessions_committed`](super::Engine::sessions_committed), in the order of the effects.
+    /// Propose operations on durable sessions, then call
+    /// [`sessions_committed`](super::Engine::sessions_committed), in effect order.
     ProposeSessions {
-        /// Names them in the answer.
+        /// Correlates the outcome with this proposal.
         proposal: ProposalId,
-        /// [`Operation`](crate::state::Operation)s one behind the other.
+        /// Concatenated encoded [`Operation`](crate::state::Operation)s.
         operations: Vec<u8>,
-        /// How far they must have come before the answer.
+        /// The replication progress to wait for.
         reach: Reach,
     },
-    /// Reading from this connection, which [`receive`](super::Engine::receive) paused, may go on.
+    /// Resume reading from a connection that [`receive`](super::Engine::receive) paused.
     Resume {
         /// The connection.
         connection: ConnectionId,
     },
 }
 
-/// A PUBLISH below `$CONTROL`, from a client that has the right to it.
+/// An authorised PUBLISH to a `$CONTROL` topic.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ControlMessage {
     /// The sender's connection.
     pub connection: ConnectionId,
     /// Its Client Identifier.
     pub client_id: ClientId,
-    /// Its user, as the session stores the name.
+    /// The sender's stored username.
     pub username: Option<Arc<str>>,
     /// The endpoint.
     pub topic: Box<str>,
@@ -208,21 +203,20 @@ impl fmt::Debug for ControlMessage {
     }
 }
 
-/// Whether the driver should go on reading from a connection.
+/// Whether the driver should keep reading from a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
 pub enum Intake {
-    /// Read on.
+    /// Keep reading.
     Open,
-    /// Stop reading until [`Effect::Resume`] or [`Effect::Close`]; the bytes handed in are kept.
+    /// Stop reading until [`Effect::Resume`] or [`Effect::Close`]. The input is buffered.
     Paused,
 }
 
-/// What a client presents in CONNECT.
+/// The credentials and parameters of a CONNECT.
 #[derive(Clone)]
 pub struct AuthRequest {
-    /// The policy to check against. If another one holds when the answer comes, the engine looks
-    /// whether the answer still does.
+    /// The policy to check against. The engine rechecks the result if the policy changes.
     pub policy: Arc<Policy>,
     /// Client Identifier, assigned by the engine when the client sent none.
     pub client_id: ClientId,
@@ -236,14 +230,14 @@ pub struct AuthRequest {
     pub certificate_name: Option<Arc<str>>,
     /// Clean Start, which is Clean Session before 5.0.
     pub clean_start: bool,
-    /// Keep Alive as the client asks for it.
+    /// The requested Keep Alive.
     pub keep_alive_seconds: u16,
-    /// From when on that certificate is valid, in Unix seconds.
+    /// The start of the client certificate's validity, in Unix seconds.
     pub certificate_valid_from: u64,
 }
 
 impl PartialEq for AuthRequest {
-    /// Compares what the client presents.
+    /// Compares the client-supplied fields.
     fn eq(&self, other: &Self) -> bool {
         let key = |r: &Self| {
             (r.client_id.clone(), r.version, r.username.clone(), r.certificate_name.clone())
@@ -264,24 +258,23 @@ impl fmt::Debug for AuthRequest {
     }
 }
 
-/// What a client presents at the beginning of an exchange.
+/// The first step of an enhanced authentication exchange.
 #[derive(Clone)]
 pub struct ExchangeRequest {
-    /// The policy to check against, to the exchange's end. If another one holds by then, the engine
-    /// looks whether the answer still does.
+    /// The policy for the whole exchange. The engine rechecks the result if the policy changes.
     pub policy: Arc<Policy>,
-    /// Authentication Method: SCRAM-SHA-256, or one that extensions may know.
+    /// Authentication Method: SCRAM-SHA-256, or one that an extension may implement.
     pub method: Arc<str>,
     /// Client Identifier.
     pub client_id: ClientId,
-    /// User Name of CONNECT, or of the user that is in already: the exchange must prove that one.
+    /// The user that must be authenticated: the one in CONNECT, or the one already logged in.
     pub username: Option<Arc<str>>,
     /// Authentication Data; empty where the client sent none.
     pub data: Box<[u8]>,
 }
 
 impl PartialEq for ExchangeRequest {
-    /// Compares what the client presents.
+    /// Compares the client-supplied fields.
     fn eq(&self, other: &Self) -> bool {
         let key = |r: &Self| (r.client_id.clone(), r.username.clone());
         key(self) == key(other) && self.data == other.data
@@ -297,49 +290,49 @@ impl fmt::Debug for ExchangeRequest {
     }
 }
 
-/// The answer to [`Effect::BeginExchange`] and [`Effect::ContinueExchange`].
+/// The result of [`Effect::BeginExchange`] and [`Effect::ContinueExchange`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExchangeOutcome {
-    /// The client is to go on.
+    /// Send the client another challenge.
     Continue {
-        /// Authentication Data for it.
+        /// Authentication Data for the client.
         data: Box<[u8]>,
     },
-    /// The client is who it says.
+    /// Authentication succeeded.
     Proved {
-        /// The policy's client it acts as.
+        /// The authenticated user.
         username: Arc<str>,
-        /// Authentication Data for it.
+        /// Authentication Data for the client.
         data: Box<[u8]>,
     },
-    /// It is refused.
+    /// Authentication failed.
     Refused {
-        /// One that CONNACK and DISCONNECT have.
+        /// A code that is valid in both CONNACK and DISCONNECT.
         reason_code: ReasonCode,
     },
 }
 
-/// The answer to [`Effect::Authenticate`].
+/// The result of [`Effect::Authenticate`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuthOutcome {
-    /// The client is who it says.
+    /// Authentication succeeded.
     Accepted {
-        /// The policy's client it acts as; `None` for an anonymous one.
+        /// The authenticated user; `None` if anonymous.
         username: Option<Arc<str>>,
-        /// What proved it.
+        /// The authentication method used.
         proof: AuthProof,
     },
-    /// It is refused with this Connect Reason Code.
+    /// Authentication failed with this Connect Reason Code.
     Refused {
         /// 0x80 or above.
         reason_code: ReasonCode,
     },
 }
 
-/// The answer to [`Effect::Claim`].
+/// The result of [`Effect::Claim`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClaimOutcome {
-    /// The identifier is this connection's.
+    /// This connection now owns the client ID.
     Granted {
         /// The claim.
         claim: Claim,
@@ -354,26 +347,26 @@ pub enum ClaimOutcome {
     Unavailable,
 }
 
-/// The answer to [`Effect::Propose`].
+/// The result of [`Effect::Propose`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CommitOutcome {
-    /// It is committed.
+    /// The change is committed.
     Committed,
-    /// It was not, and will not be: the publisher is told so.
+    /// The change will never be committed. The publisher is notified.
     Failed,
-    /// As many messages are retained as there may be: the publisher is told so.
+    /// The retained message limit is reached. The publisher is notified.
     Refused,
 }
 
-/// The answer to [`Effect::ProposeSessions`].
+/// The result of [`Effect::ProposeSessions`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionsOutcome {
-    /// They are committed, and have come as far as was asked.
+    /// The operations are committed, and replicated as far as requested.
     Applied(Vec<OperationOutcome>),
-    /// They were not proposed: too much waits.
+    /// Not proposed: the proposal queue is full.
     Refused,
-    /// They were not proposed: no leader can be reached.
+    /// Not proposed: no leader is reachable.
     Unavailable,
-    /// They were not confirmed in time, and may be carried out still.
+    /// Timed out. The operations may still be applied.
     Unknown,
 }

@@ -1,7 +1,7 @@
-//! Extended authentication: AUTH packets between the client and whom the driver asks.
+//! Enhanced authentication: relays AUTH packets between the client and the driver.
 //!
-//! The engine knows whose turn it is, and to whom success belongs; what the data mean is the
-//! driver's. Spec: MQTT 5.0 section 4.12.
+//! The engine enforces packet order and checks the resulting identity. The driver interprets the
+//! Authentication Data. Spec: MQTT 5.0 section 4.12.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::connection::{
 use crate::engine::parts::Deliveries;
 use crate::types::{ConnectionId, Millis};
 
-/// Whether the method that a CONNECT names, if any, is offered. Extensions may know any. [MQTT-4.12.0-1]
+/// Checks that the Authentication Method is supported. Extensions may handle any. [MQTT-4.12.0-1]
 pub(super) fn check_method(connect: &Connect<'_>, takes_any: bool) -> Result<(), ReasonCode> {
     match connect.properties.authentication_method {
         None | Some(scram::METHOD) => Ok(()),
@@ -28,14 +28,13 @@ pub(super) fn check_method(connect: &Connect<'_>, takes_any: bool) -> Result<(),
     }
 }
 
-/// An outside user has no credential in the policy.
+/// An external user has no credential in the policy.
 fn proof_of(username: &str) -> AuthProof {
     realm::split(Some(username)).source.map_or(AuthProof::Exchange, |_| AuthProof::Source)
 }
 
 impl Engine {
-    /// A packet from a client that is not in yet: AUTH goes on, DISCONNECT gives up.
-    /// [MQTT-3.1.2-30]
+    /// Handles a packet before CONNACK: AUTH continues and DISCONNECT aborts. [MQTT-3.1.2-30]
     pub(super) fn handle_in_exchange(
         &mut self,
         now: Millis,
@@ -55,8 +54,8 @@ impl Engine {
         }
     }
 
-    /// The next step of an exchange, or the first one of another for a client that is in.
-    /// [MQTT-4.12.0-5] [MQTT-4.12.0-6] [MQTT-4.12.1-1]
+    /// Continues an exchange, or starts re-authentication of a connected client. [MQTT-4.12.0-5]
+    /// [MQTT-4.12.0-6] [MQTT-4.12.1-1]
     pub(super) fn handle_auth(&mut self, id: ConnectionId, auth: &Auth<'_>) -> Result<(), Fault> {
         let Some(connection) = self.connections.get_mut(id) else { return Ok(()) };
         let is_open = connection.is_open();
@@ -65,7 +64,7 @@ impl Engine {
         };
         match auth.authentication_method {
             None => return Err(Fault::State(reason::AUTH_NAMES_NO_METHOD)),
-            // DISCONNECT has no code of its own for it.
+            // DISCONNECT has no reason code for a bad authentication method.
             Some(method) if *method != *exchange.method && is_open => {
                 return Err(Fault::State(reason::AUTH_NAMES_NO_METHOD));
             }
@@ -100,8 +99,8 @@ impl Engine {
         }
     }
 
-    /// Answers [`Effect::BeginExchange`] and [`Effect::ContinueExchange`]. Nothing happens if the
-    /// connection is gone.
+    /// Completes [`Effect::BeginExchange`] and [`Effect::ContinueExchange`]. Does nothing if the
+    /// connection has closed.
     pub fn exchanged(&mut self, now: Millis, connection: ConnectionId, outcome: ExchangeOutcome) {
         let Some(state) = self.connections.get_mut(connection) else { return };
         let (is_open, is_closing) = (state.is_open(), state.is_closing());
@@ -138,7 +137,7 @@ impl Engine {
         }
     }
 
-    /// A client that is in has proved its name again; that of another user it may not take.
+    /// Completes re-authentication, which must not change the user.
     fn reauthenticated(&mut self, now: Millis, id: ConnectionId, username: &str, data: &[u8]) {
         let connection = self.connections.get(id);
         let Some(exchange) = connection.and_then(|state| state.exchange.as_deref()) else { return };
@@ -156,7 +155,7 @@ impl Engine {
         self.send_auth(now, id, ReasonCode::Success, data);
     }
 
-    /// An AUTH that the client does not accept for its length ends the exchange, and so the connection.
+    /// Sends AUTH, or closes the connection if it exceeds the client's Maximum Packet Size.
     fn send_auth(&mut self, now: Millis, id: ConnectionId, reason_code: ReasonCode, data: &[u8]) {
         let connection = self.connections.get(id);
         let Some(exchange) = connection.and_then(|state| state.exchange.as_deref()) else { return };
@@ -174,8 +173,7 @@ impl Engine {
 }
 
 impl Deliveries<'_> {
-    /// A CONNECT with an Authentication Method: the driver is asked for what comes next. `false`
-    /// when it has none.
+    /// Starts enhanced authentication. Returns `false` if CONNECT has no Authentication Method.
     pub(super) fn begin_exchange(
         &mut self,
         id: ConnectionId,
@@ -202,7 +200,7 @@ impl Deliveries<'_> {
 }
 
 impl Connections {
-    /// Whether the client has said who it is only in part.
+    /// Whether the client is in the middle of enhanced authentication.
     pub(super) fn is_exchanging(&self, id: ConnectionId) -> bool {
         let stage = self.get(id).map(|connection| &connection.stage);
         matches!(stage, Some(Stage::Authenticating(_)))

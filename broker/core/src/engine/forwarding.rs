@@ -1,5 +1,5 @@
-//! Messages for other workers and nodes: growing batches per destination, and others for messages
-//! of which one member of a group gets each.
+//! Batches messages for other workers and nodes by destination, with separate batches for shared
+//! subscriptions.
 
 use std::collections::VecDeque;
 
@@ -8,8 +8,8 @@ use crate::codec::packet::Publish;
 use crate::forward::{Address, Shared, encode_record, push_record};
 use crate::types::Millis;
 
-/// Bytes of a batch from which the next message begins another one: half of what one frame between
-/// nodes carries. A single message may be larger.
+/// The size at which a new batch starts: half the maximum peer frame. A single message may be
+/// larger.
 pub const FORWARD_BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// Batches kept for reuse; further ones are freed.
@@ -17,22 +17,22 @@ const SPARE_BATCHES_MAX: usize = 64;
 /// A batch larger than this is freed rather than kept.
 const SPARE_BATCH_BYTES_MAX: usize = 256 * 1024;
 
-/// Batches that the driver has not taken yet. It takes them after every pass, so what one pass
-/// reads bounds them.
+/// Batches that the driver has not collected. It collects them after each event-loop iteration, so
+/// one iteration's input bounds them.
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
-    /// By destination; grows to the highest that was used.
+    /// Indexed by destination; grows on demand.
     batches: Vec<Batches>,
-    /// As `batches`, for groups.
+    /// Like `batches`, for shared subscriptions.
     shared: Vec<Batches>,
-    /// Destinations with a batch, by their bits.
+    /// A bitmask of the destinations with a batch.
     pending: u64,
     spare: Vec<Vec<u8>>,
     record: Vec<u8>,
 }
 
 impl Forwards {
-    /// Appends a message to the batches of all destinations in the set; gives how many.
+    /// Appends a message to each destination's batch. Returns the number of destinations.
     pub(super) fn push(
         &mut self,
         publish: &Publish<'_>,
@@ -41,7 +41,7 @@ impl Forwards {
         destinations: u64,
     ) -> u32 {
         let address = Address::Everybody { number };
-        // Most messages have one destination, whose batch has begun. They are encoded in place.
+        // Fast path: encode in place for a single destination with an open batch.
         if destinations.is_power_of_two()
             && let Some(Batches { last, .. }) = self.batches.get_mut(destinations.ilog2() as usize)
             && let start @ 1.. = last.len()
@@ -66,7 +66,7 @@ impl Forwards {
         destinations.count_ones()
     }
 
-    /// Appends a message for one member of a group at a destination; says whether it could.
+    /// Appends a message for one group member at a destination. Returns whether it succeeded.
     pub(super) fn push_shared(
         &mut self,
         publish: &Publish<'_>,
@@ -85,7 +85,7 @@ impl Forwards {
     }
 }
 
-/// What is to go to one destination, in order.
+/// The batches for one destination, in order.
 #[derive(Debug, Default)]
 struct Batches {
     full: VecDeque<Vec<u8>>,
@@ -109,7 +109,6 @@ impl Batches {
     }
 }
 
-/// The batches of the destination with this number.
 fn batches_of(batches: &mut Vec<Batches>, index: usize) -> &mut Batches {
     if batches.len() <= index {
         batches.resize_with(index + 1, Batches::default);
@@ -118,13 +117,13 @@ fn batches_of(batches: &mut Vec<Batches>, index: usize) -> &mut Batches {
 }
 
 impl Engine {
-    /// Destinations with messages to forward, as a set of bits by their number.
+    /// A bitmask of the destinations with messages to forward.
     #[must_use]
     pub const fn pending_forwards(&self) -> u64 {
         self.forwards.pending
     }
 
-    /// The next batch for a destination, to be asked for until it is empty.
+    /// Takes the next batch for a destination. Call it until it returns an empty batch.
     #[must_use]
     pub fn take_forward(&mut self, destination: Destination) -> Vec<u8> {
         let Forwards { batches, shared, pending, .. } = &mut self.forwards;
@@ -139,7 +138,7 @@ impl Engine {
         Vec::new()
     }
 
-    /// Gives back the buffer of a batch for reuse.
+    /// Returns a batch's buffer for reuse.
     pub fn recycle_forward(&mut self, mut batch: Vec<u8>) {
         let worth_keeping = (1..=SPARE_BATCH_BYTES_MAX).contains(&batch.capacity());
         if worth_keeping && self.forwards.spare.len() < SPARE_BATCHES_MAX {

@@ -1,6 +1,5 @@
-//! The bytes of a message: encoded at most once per protocol version, kind of QoS and mount point;
-//! receivers get copies with their own first byte, Packet Identifier, Topic Alias and Subscription
-//! Identifiers.
+//! Caches encoded PUBLISH frames, one per protocol version, QoS class and mount point. Each
+//! receiver's copy gets its own first byte, packet ID, topic alias and subscription identifiers.
 
 use super::EngineConfig;
 use super::outgoing::seconds_left;
@@ -9,18 +8,18 @@ use crate::codec::{PublishFrame, PublishHeader, ReceiverProperties};
 use crate::connection::OutboundAliases;
 use crate::types::{Millis, ProtocolVersion, QoS, SubscriptionId};
 
-/// The encodings of the message that is being delivered: for a version and kind of QoS each, and as
-/// many again under the topic that clients behind a mount point see.
+/// The encodings of the current message: one per version and QoS class, and a second set with the
+/// mount point stripped from the topic.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     frames: [PublishFrame; 8],
     is_ready: [bool; 8],
     has_receiver: bool,
-    /// Length of the mount point that the second half is for.
+    /// The mount point length that the second set was encoded for.
     mount_bytes: usize,
 }
 
-/// The differences between two encodings of one message.
+/// The parameters that select an encoding.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Encoding {
     pub(super) version: ProtocolVersion,
@@ -36,18 +35,18 @@ pub(super) struct AliasedTopic<'a> {
 }
 
 impl Frames {
-    /// Another message comes.
+    /// Resets the cache for the next message.
     pub(super) const fn clear(&mut self) {
         self.is_ready = [false; 8];
         self.has_receiver = false;
     }
 
-    /// Counts a receiver. The first is often the only one, and then a frame would be a needless copy.
+    /// Counts a receiver. The first is often the only one, so it bypasses the cache.
     pub(super) const fn is_first_receiver(&mut self) -> bool {
         !std::mem::replace(&mut self.has_receiver, true)
     }
 
-    /// The message in this encoding; `None` if it can't be encoded so.
+    /// The frame for this encoding; `None` if encoding fails.
     #[inline(always)]
     pub(super) fn frame(
         &mut self,
@@ -86,7 +85,7 @@ impl Frames {
     }
 }
 
-/// Appends a PUBLISH with its receiver's own properties, if it then fits.
+/// Appends a PUBLISH with receiver-specific properties, if it fits.
 #[inline(never)]
 pub(super) fn append_own(
     frame: &PublishFrame,
@@ -120,7 +119,7 @@ pub(super) fn append_aliased(
     let own = ReceiverProperties { topic_alias, subscription_ids };
     let is_sent = append_own(frame, header, &own, bytes_max, out);
     match topic_alias {
-        // Only what is sent tells the receiver.
+        // The receiver learns the alias only if the packet is sent.
         Some(alias) if is_sent && !alias.is_known => aliases.set(alias.value, topic),
         Some(_) if !is_sent => {
             let own = ReceiverProperties { topic_alias: None, subscription_ids };
@@ -130,12 +129,12 @@ pub(super) fn append_aliased(
     }
 }
 
-/// How many bytes of the topic a listener's clients do not see; `None`: they see nothing of it.
+/// The length of the mount point to strip; `None` if the topic is outside it.
 pub(super) fn mount_bytes(config: &EngineConfig, listener: u8, topic: &str) -> Option<usize> {
     if config.listeners.is_empty() {
         return Some(0);
     }
     let mount = config.options(listener).mount_point.as_deref().unwrap_or_default();
-    // A topic without a level left is none.
+    // The remaining topic must not be empty.
     (topic.starts_with(mount) && topic.len() > mount.len()).then_some(mount.len())
 }

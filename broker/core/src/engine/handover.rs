@@ -1,11 +1,10 @@
-//! A session in memory moves to another engine, and misses nothing that is published meanwhile.
+//! Moves an in-memory session to another engine without losing concurrent publishes.
 //!
-//! The engine that gives it away keeps its Subscriptions, under no name, and goes on collecting
-//! messages: publishers elsewhere don't know of the new place yet. The new engine subscribes, waits
-//! until everybody sends to it too, and then fetches this *rest*. Before the old engine hands it out it
-//! lets an empty interest change go round: whatever was sent to it earlier arrives before the answers.
-//! For a while a message may come to both engines; its number tells, so it is taken once. CONNACK waits
-//! for the rest, so the client gets all messages in order.
+//! The old engine keeps the subscriptions in an anonymous stub that goes on collecting messages.
+//! The new engine subscribes, waits for its filters to propagate, and then fetches these remaining
+//! messages (the *rest*). Before returning them, the old engine broadcasts an empty interest change
+//! as a barrier that flushes messages in transit. Messages that reach both engines are deduplicated
+//! by number. CONNACK waits for the rest, which preserves ordering.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -18,31 +17,31 @@ use crate::session::{
 };
 use crate::types::{ClientId, Millis, QoS};
 
-/// How long the rest of a session is kept for the engine that has it now, in milliseconds.
+/// How long the old engine keeps a session's remaining messages, in milliseconds.
 const REST_MILLIS_MAX: u64 = 10_000;
 
-/// A session's slot, and the serial number that tells it from others there.
+/// A session's slot, and the serial number that detects slot reuse.
 type Whose = (SessionSlot, u32);
 
-/// Sessions on the move, and the numbers that tell messages apart meanwhile.
+/// Handovers in progress, and the message counter used to deduplicate during them.
 #[derive(Debug)]
 pub(super) struct Handovers {
-    /// What is left here of sessions, by the claim that they were given away under.
+    /// The stubs of sessions handed to other engines, by claim.
     given: HashMap<Claim, Whose>,
-    /// Sessions here whose rest is elsewhere, by their claim.
+    /// Received sessions that still await their remaining messages, by claim.
     fetching: HashMap<Claim, Whose>,
     last_number: u64,
 }
 
 impl Handovers {
-    /// Numbers of different engines begin far apart.
+    /// Each engine starts its message numbers in a different range.
     pub(super) fn new(config: &EngineConfig) -> Self {
         let mut hasher = DefaultHasher::new();
         (config.seed, config.node, config.worker).hash(&mut hasher);
         Self { given: HashMap::new(), fetching: HashMap::new(), last_number: hasher.finish() }
     }
 
-    /// The number of the next message; 0 for one that nobody waits for.
+    /// Allocates the next message number; 0 for QoS 0.
     #[inline]
     pub(super) const fn number_of(&mut self, qos: QoS) -> u64 {
         if matches!(qos, QoS::AtMostOnce) {
@@ -54,11 +53,11 @@ impl Handovers {
 }
 
 impl Engine {
-    /// Another connection claims the Client Identifier under `claim`: its connection here, if any, is
-    /// closed with 0x8E, and the session leaves this engine. `None` when there is none to go on with.
-    /// What is published until everybody knows is to be had by [`give_rest`](Self::give_rest).
+    /// Hands the session to the connection that holds `claim`, and closes its current connection
+    /// with 0x8E. `None` if there is no session to resume. Messages that arrive during the handover
+    /// are available from [`give_rest`](Self::give_rest).
     ///
-    /// The will of that connection is published unless the session goes on and the will has a
+    /// The old connection's will is published unless the session is resumed and the will has a
     /// delay. Spec: MQTT 5.0 sections 3.1.3.2.2 and 3.1.4 [MQTT-3.1.4-3].
     pub fn hand_over(
         &mut self,
@@ -83,7 +82,7 @@ impl Engine {
     fn give_away(&mut self, slot: SessionSlot, claim: Claim) -> Option<SessionState> {
         let session = self.sessions.get_mut(slot)?;
         let handover = session.handover.get_or_insert_default();
-        // What came behind a joint has to stay behind what is still to come.
+        // Messages after `joint` must stay behind those still due from an earlier handover.
         let queue = session.queue.take_first(handover.joint.unwrap_or(usize::MAX));
         handover.given = Some(claim);
         handover.joint = handover.joint.map(|_| 0);
@@ -116,8 +115,8 @@ impl Engine {
         Some(state)
     }
 
-    /// The engine that has the session now hears all that is published from here on, and asks for what
-    /// came here: the answer is [`Effect::Rest`].
+    /// Requests the messages that arrived since the handover, once the new engine's filters have
+    /// propagated. The result is an [`Effect::Rest`].
     pub fn give_rest(&mut self, claim: Claim) {
         if self.rest_of(claim).is_none() {
             self.effects.push(Effect::Rest { claim, messages: Vec::new() });
@@ -132,7 +131,7 @@ impl Engine {
         self.sessions.get(slot).filter(|session| session.serial == serial).map(|_| slot)
     }
 
-    /// Nothing more comes here that the new place does not get.
+    /// Marks the remaining messages as complete: all later ones also reach the new engine.
     pub(super) fn rest_is_whole(&mut self, now: Millis, claim: Claim) {
         let Some(slot) = self.rest_of(claim) else {
             return self.hand_out_rest(now, claim, Vec::new());
@@ -143,7 +142,7 @@ impl Engine {
         self.end_rest_if_whole(now, slot);
     }
 
-    /// Gives the rest of a session away, unless it waits for an earlier rest itself.
+    /// Sends a stub's remaining messages, unless it still awaits those of an earlier handover.
     fn end_rest_if_whole(&mut self, now: Millis, slot: SessionSlot) {
         let handover = self.sessions.get(slot).and_then(|session| session.handover.as_deref());
         let Some(handover) = handover.filter(|state| state.is_due && state.joint.is_none()) else {
@@ -170,14 +169,14 @@ impl Engine {
         self.effects.push(Effect::Rest { claim, messages });
     }
 
-    /// Nobody goes on with the session. What is left of it elsewhere ends by itself.
+    /// Discards the stub of a session that is not resumed. A stub on another engine times out.
     pub(super) fn discard_rest(&mut self, now: Millis, claim: Claim) {
         if let Some(slot) = self.rest_of(claim) {
             self.forget_rest(now, slot, claim);
         }
     }
 
-    /// Nobody has asked for what is left of a session.
+    /// Removes a stub whose messages were not fetched in time.
     pub(super) fn forget_rest(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
         self.handovers.given.remove(&claim);
         let left = self.deliveries().take_queued(slot, |_| true);
@@ -185,7 +184,7 @@ impl Engine {
         self.redispatch(now, left);
     }
 
-    /// A session came here from another engine, or from an earlier time in this one.
+    /// Starts fetching the remaining messages of a session received from this or another engine.
     pub(super) fn begin_fetch(&mut self, now: Millis, slot: SessionSlot, claim: Claim) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let at = session.queue.len();
@@ -193,7 +192,7 @@ impl Engine {
         self.handovers.fetching.insert(claim, (slot, session.serial));
         self.await_retained_progress(now, slot);
         if self.rest_of(claim).is_some() {
-            // It never left this engine: from now on messages come to both.
+            // The handover is local, so new messages already reach both stub and session.
             return self.rest_is_whole(now, claim);
         }
         let seq = self.router.interest_of(self.sessions.filters_of(slot));
@@ -204,7 +203,7 @@ impl Engine {
         }
     }
 
-    /// Answers [`Effect::FetchRest`]; with no messages where there is nobody to ask any more.
+    /// Completes [`Effect::FetchRest`]. Pass no messages if the old engine is gone.
     pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Vec<RestMessage>) {
         let (mut rest, mut progress) = (Vec::new(), RetainedProgress::default());
         for message in messages {
@@ -256,7 +255,7 @@ impl Engine {
 }
 
 impl Sessions {
-    /// Whether messages are still to come from where the session was.
+    /// Whether messages are still due from the session's previous engine.
     pub(super) fn awaits_rest(&self, slot: SessionSlot) -> bool {
         let handover = self.get(slot).and_then(|session| session.handover.as_deref());
         handover.is_some_and(|handover| handover.joint.is_some())

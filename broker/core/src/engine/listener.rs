@@ -1,6 +1,6 @@
-//! What a listener's clients may use of the protocol, and the topics that are theirs.
+//! Per-listener MQTT restrictions and mount points.
 //!
-//! Where no listener differs from the others nothing of this is looked at.
+//! These checks are skipped when all listeners use the defaults.
 
 use std::borrow::Cow;
 
@@ -18,22 +18,22 @@ use crate::types::{ProtocolVersion, QoS};
 /// Longest topic. Spec: MQTT 5.0 section 1.5.4.
 const TOPIC_BYTES_MAX: usize = u16::MAX as usize;
 
-/// The table of a listener that has none of its own.
+/// The default listener options.
 static ALL: ListenerMqtt = ListenerMqtt::ALL;
 
-/// What follows from a listener's table.
+/// Checks derived from a listener's configuration.
 pub(super) trait ListenerRules {
     /// Highest QoS.
     fn qos_max(&self) -> QoS;
     /// Whether a payload is within the listener's limit.
     fn takes_payload(&self, payload: &[u8]) -> bool;
-    /// Whether a client may come in with what CONNECT asks for.
+    /// Checks a CONNECT against the listener's restrictions.
     fn check_connect(&self, connect: &Connect<'_>, profile: Profile) -> Result<(), ReasonCode>;
     /// Spec: MQTT 5.0 sections 3.2.2.3.4 and 3.2.2.3.5 [MQTT-3.2.2-12] [MQTT-3.2.2-13].
     fn check_message(&self, qos: QoS, retain: bool) -> Result<(), ReasonCode>;
-    /// The whole topic; `Err`: it is too long or too deep.
+    /// Prepends the mount point. Fails if the result is too long or has too many levels.
     fn mounted<'a>(&self, topic: &'a str, levels_max: usize) -> Result<Cow<'a, str>, ReasonCode>;
-    /// The whole filter; a share name stays in front.
+    /// Prepends the mount point to a filter, after any share name.
     fn mounted_filter(&self, text: &str) -> Option<String>;
 }
 
@@ -96,13 +96,13 @@ impl ListenerRules for ListenerMqtt {
 }
 
 impl EngineConfig {
-    /// What the clients of a listener may use.
+    /// The MQTT options of a listener.
     pub(super) fn options(&self, listener: u8) -> &ListenerMqtt {
         self.listeners.get(usize::from(listener)).unwrap_or(&ALL)
     }
 }
 
-/// The listeners of the engine's clients.
+/// Looks up the listener options of the engine's clients.
 #[derive(Clone, Copy)]
 pub(super) struct Listeners<'a> {
     pub(super) config: &'a EngineConfig,
@@ -111,7 +111,7 @@ pub(super) struct Listeners<'a> {
 }
 
 impl<'a> Listeners<'a> {
-    /// What the client of a connection may use.
+    /// The options of a connection's listener.
     pub(super) fn options_of(self, slot: ConnectionSlot) -> &'a ListenerMqtt {
         match self.connections.at(slot) {
             Some(connection) if !self.config.listeners.is_empty() => {
@@ -121,7 +121,7 @@ impl<'a> Listeners<'a> {
         }
     }
 
-    /// What the client of a session may use.
+    /// The options of a session's listener.
     pub(super) fn options_of_session(self, slot: SessionSlot) -> &'a ListenerMqtt {
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
         connection.map_or(&ALL, |connection| self.options_of(connection))
@@ -131,12 +131,12 @@ impl<'a> Listeners<'a> {
         self.options_of(slot).topic_alias_maximum.unwrap_or(self.config.mqtt.topic_alias_maximum)
     }
 
-    /// Whether the payload is larger than the client's listener takes.
+    /// Whether the payload exceeds the listener's limit.
     pub(super) fn is_payload_too_large(self, slot: ConnectionSlot, publish: &Publish<'_>) -> bool {
         !self.config.listeners.is_empty() && !self.options_of(slot).takes_payload(publish.payload)
     }
 
-    /// The topic that a PUBLISH has `named`, behind its mount point; `Err`: the client may not send it.
+    /// Prepends the mount point to `named`. Fails if the listener does not allow the PUBLISH.
     pub(super) fn topic_on_listener<'p>(
         self,
         slot: ConnectionSlot,

@@ -1,33 +1,32 @@
-//! One worker's share of the broker: its connections, its sessions, their routing.
+//! The MQTT protocol engine of one worker: its connections, sessions and routing.
 //!
-//! Pure: bytes, answers and times come in as arguments; bytes, batches and effects go out. The
-//! driver owns sockets and clocks. After each call, or each series of calls, it drains
+//! Pure: it takes bytes, outcomes and the time as arguments, and produces bytes, batches and
+//! effects. The driver owns sockets and clocks. After each call or series of calls, it drains
 //! [`Engine::take_effects`], [`Engine::take_touched`] and [`Engine::take_forward`].
 //!
-//! | modules | job |
+//! | modules | purpose |
 //! |---|---|
 //! | `receive` | splits input into packets, and pauses and resumes connections |
-//! | `connect`, `exchange`, `assigned_id` | handle CONNECT and authentication |
-//! | `callers` | serves the clients that stand for HTTP connections |
+//! | `connect`, `enhanced_auth`, `assigned_id` | handle CONNECT and authentication |
+//! | `http_callers` | represents HTTP connections as MQTT clients |
 //! | `attach`, `connack`, `close` | attach a session to a connection, and detach it |
-//! | `handover`, `redirect`, `moves` | move sessions between engines, and clients to other servers |
+//! | `handover`, `redirect`, `rebalance` | move sessions between engines, and clients to other servers |
 //! | `publish`, `delayed`, `ack` | handle incoming messages and acknowledgements |
-//! | `gate` | has schemas judge each message that enters |
-//! | `hooks` | asks extensions, and holds back what waits for them |
+//! | `validation`, `hooks` | apply schemas and extension hooks |
 //! | `deliver`, `frames` | send messages to clients |
-//! | `asked` | holds back what waits for the answer of a source of identity |
-//! | `shared`, `redispatch` | choose members of Shared Subscriptions |
-//! | `subscribe`, `retained`, `newcomers` | add Subscriptions and send their retained messages |
+//! | `external_acl` | authorises topics through an identity provider |
+//! | `shared`, `redispatch` | select members of shared subscriptions |
+//! | `subscribe`, `retained`, `retained_catch_up` | add subscriptions and send retained messages |
 //! | `durable` | serves the sessions in the replicated state |
-//! | `streams` | serves Subscriptions to streams |
-//! | `rate`, `pressure` | slow publishers down |
+//! | `streams` | serves stream subscriptions |
+//! | `rate_limit`, `backpressure` | throttle publishers |
 //! | `timeout`, `policy`, `commit` | react to timers, policy changes and commits |
 //! | `reason`, `sys` | provide Reason Strings and `$SYS` topics |
-//! | `events` | tells rules of connections, Subscriptions and dropped messages |
-//! | `timeline`, `bans` | remember why connections began and ended; refuse banned clients |
+//! | `events` | emits connection, subscription and drop events for rules |
+//! | `timeline`, `bans` | record connection history; reject banned clients |
 //! | `inspector`, `admin` | serve the admin API: read-only queries, and commands |
-//! | `trace` | tells taps of packets, messages and drops |
-//! | `topics`, `listener` | apply topic rewrites, automatic Subscriptions and listener options |
+//! | `trace` | records packets, messages and drops for live traces |
+//! | `topics`, `listener` | apply topic rewrites, automatic subscriptions and listener options |
 
 mod ack;
 mod admin;
@@ -135,13 +134,13 @@ pub struct Engine {
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
     newcomers: newcomers::Newcomers,
-    /// Answers that wait for an interest change to be confirmed.
+    /// Responses deferred until peers confirm a subscription interest change.
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
     waiting_count: u64,
     /// Connections with acknowledgements that wait for a proposal.
     proposals: HashMap<ProposalId, ConnectionId, foldhash::fast::FixedState>,
     proposal_ids: ProposalIds,
-    /// Claims whose connection closed before the answer came.
+    /// Pending claims whose connection has closed.
     orphaned_claims: HashMap<ConnectionId, ClientId>,
     assigned_ids: u64,
     random: random::Random,
@@ -154,7 +153,7 @@ pub struct Engine {
     /// Checks the connections against the latest bans.
     ban_scan: Scan,
     timeline: crate::timeline::Timeline,
-    /// The connection that waits for the answer to its command, and whether it is kicked afterwards.
+    /// The connection that awaits a command response, and whether to disconnect it afterwards.
     spared: Option<(ConnectionId, bool)>,
     /// The Server Reference that clients get during a drain.
     drain_reference: Option<Arc<str>>,
@@ -251,8 +250,8 @@ impl Engine {
         into.append(&mut self.effects);
     }
 
-    /// Takes in what other workers and nodes want. `table` has these changes already, and is the same in
-    /// each call.
+    /// Applies filter changes advertised by other workers and nodes. `table` already contains them,
+    /// and must be the same in every call.
     pub fn set_remote_interest(&mut self, table: &Arc<FilterTable>, changes: &[RemoteInterest]) {
         self.router.set_table(table);
         for change in changes {
@@ -279,7 +278,7 @@ impl Engine {
         held.map(|(_, session)| (&session.client_id, session.claim))
     }
 
-    /// The policy that is in force.
+    /// The active access policy.
     #[must_use]
     pub const fn policy(&self) -> &Arc<Policy> {
         &self.policy

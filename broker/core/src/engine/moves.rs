@@ -1,4 +1,4 @@
-//! Some clients are disconnected, so that a load balancer can take them to another broker.
+//! Rebalances load by disconnecting clients, which a load balancer then sends to other brokers.
 
 use super::Engine;
 use super::reason::Fault;
@@ -7,23 +7,23 @@ use crate::scan::BATCH_BUDGET;
 use crate::session::Session;
 use crate::types::{Millis, QoS};
 
-/// A session that lasts this long without its client is taken to outlive a move.
+/// The minimum session expiry at which a session is assumed to survive a reconnect.
 const OUTLIVES_SECONDS: u32 = 60;
 
-/// What one step of a move has done.
+/// The result of one rebalancing batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MoveStep {
     /// Clients that were disconnected.
     pub moved: usize,
-    /// Places for a connection that were looked at.
+    /// Connection slots scanned.
     pub looked: usize,
-    /// All such places. Whoever has looked at so many has seen every client.
+    /// Total connection slots. Scanning this many covers every client.
     pub places: usize,
 }
 
 impl Engine {
-    /// Disconnects at most so many clients with 0x8B. A step looks at a few hundred places at most, and
-    /// the next one goes on behind them. So a client that returns here is not the next to go.
+    /// Disconnects up to `clients_max` clients with 0x8B. Each call scans at most a few hundred
+    /// slots and the next continues from there, so a returning client is not picked next.
     ///
     /// Clients that could miss an acknowledged message stay, unless `is_forced`.
     pub fn move_some(&mut self, now: Millis, clients_max: usize, is_forced: bool) -> MoveStep {
@@ -43,7 +43,7 @@ impl Engine {
 
     fn may_move(&self, connection: &Connection, is_forced: bool) -> bool {
         let session = connection.session.and_then(|slot| self.sessions.get(slot));
-        // A caller's request would fail.
+        // Skip HTTP callers, whose request would fail.
         let session = session.filter(|session| is_forced || !session.client_id.is_http());
         let mut readers = connection.session.into_iter().flat_map(|slot| self.readers.of(slot));
         let has_position = readers.any(|reader| reader.selection.group.is_none());
@@ -52,8 +52,7 @@ impl Engine {
     }
 }
 
-/// Whether the session waits for its client, or has no position in a stream and is owed no message of
-/// QoS 1 or 2.
+/// Whether the session is persistent, or has no stream position and expects no QoS 1 or 2 messages.
 fn loses_nothing(session: &Session, has_position: bool) -> bool {
     session.expiry_seconds >= OUTLIVES_SECONDS
         || !has_position

@@ -1,10 +1,9 @@
-//! Whoever subscribes while a retained message is under way ends with the topic's last value.
+//! Sends new subscribers the retained messages that were being committed as they subscribed.
 //!
-//! A message that was published before the Subscription was heard of does not come live, and is not
-//! found either if it is retained only after the search. So for as long as such a message can be under
-//! way the engine looks at what has been retained since, and sends the client what it has not had. Live
-//! values are remembered meanwhile, to avoid duplicates. A live message is never held back: its payload
-//! can't tell a late copy from a new publish.
+//! A message published before a subscription propagates is not delivered live, and the retained
+//! lookup misses it if it commits later. During that window the engine checks for retained changes
+//! and sends those that the client missed. It tracks live deliveries to avoid duplicates, but never
+//! suppresses one: a late copy is indistinguishable from a new publish.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -21,36 +20,33 @@ use crate::session::{RetainedCursor, RetainedProgress, SessionSlot, Sessions, Su
 use crate::topic::matches;
 use crate::types::{Millis, QoS};
 
-/// Longest time from a PUBLISH until its message is retained, or never will be, in milliseconds: the
-/// wait for a proposal, and some more.
+/// Maximum time from PUBLISH to retained commit: the proposal timeout plus a margin.
 const UNDER_WAY_MILLIS_MAX: u64 = 6_000;
 
-/// Between two looks, in milliseconds. What is retained is looked at after this time at the earliest, as
-/// it may be about to come live.
+/// The check interval. A change must be at least this old, as it may still arrive live.
 const LOOK_MILLIS: u64 = 50;
 
-/// Sessions with new Subscriptions, and how far the retained messages were looked at for them.
+/// Sessions with new subscriptions, and the progress through retained changes.
 #[derive(Debug, Default)]
 pub(super) struct Newcomers {
     /// By slot and serial number, the oldest first.
     sessions: VecDeque<(Millis, SessionSlot, u32)>,
-    /// The changes up to this one are dealt with.
+    /// The last change processed.
     done: u64,
-    /// The latest change at the last look.
+    /// The latest change seen at the previous check.
     known: u64,
     next_look: Millis,
 }
 
 impl Newcomers {
-    /// When to look again.
+    /// The time of the next check.
     pub(super) fn next(&self) -> Option<Millis> {
         (!self.sessions.is_empty()).then_some(self.next_look)
     }
 }
 
 impl Engine {
-    /// The session has new Subscriptions, which are heard from now on, and is to be sent what their
-    /// topics retain.
+    /// Starts tracking new subscriptions that have propagated and need retained messages.
     pub(super) fn welcome(&mut self, now: Millis, slot: SessionSlot, cursors: &[RetainedCursor]) {
         if !cursors.is_empty() {
             self.watch_retained(now, slot, cursors);
@@ -73,7 +69,7 @@ impl Engine {
         self.newcomers.sessions.push_back((until, slot, session.serial));
     }
 
-    /// Looks at what has been retained since the last time.
+    /// Processes the retained changes since the previous check.
     pub(super) fn look_for_newcomers(&mut self, now: Millis) {
         if self.newcomers.next().is_none_or(|at| at > now) {
             return;
@@ -110,8 +106,8 @@ impl Engine {
         }
     }
 
-    /// A session has moved here. Only its rest tells whether its Subscriptions are new, so changes are
-    /// recorded until then.
+    /// Records retained changes for a received session until the handover completes and shows
+    /// whether its subscriptions are new.
     pub(super) fn await_retained_progress(&mut self, now: Millis, slot: SessionSlot) {
         if self.sessions.filters_of(slot).next().is_none() {
             return;
@@ -174,7 +170,7 @@ impl Engine {
         self.catch_up(now, slot, arrived, self.newcomers.done);
     }
 
-    /// Looks at the changes after `done` up to `known` for one session.
+    /// Processes the changes after `done` up to `known` for one session.
     fn catch_up(&mut self, now: Millis, slot: SessionSlot, done: u64, known: u64) {
         if done < known {
             match self.retained.changes(done, known) {
@@ -195,11 +191,11 @@ impl Engine {
                 let is_durable = session.durable.is_some();
                 let Some(new) = &mut session.new_subscriptions else { continue };
                 if new.arrived.is_some() {
-                    // It catches up when its rest has come.
+                    // The session catches up when its handover completes.
                     continue;
                 }
                 let had = new.has_had(&note.topic, note.payload);
-                // The replicated state sees to the others.
+                // The replicated state delivers QoS 1 and 2 to durable sessions.
                 let is_ours = !is_durable || note.qos.min(target.qos) == QoS::AtMostOnce;
                 let key = (target.session, &*note.topic);
                 match !had && is_ours && new.may_have_missed(&note.topic, note.number) {
@@ -211,14 +207,14 @@ impl Engine {
         }
         for ((slot, topic), note) in missing {
             let new = self.sessions.get(slot).and_then(|s| s.new_subscriptions.as_ref());
-            // What it had live comes later in the log, and is what the topic ends with.
+            // A live value that is later in the Raft log supersedes this change.
             if new.is_some_and(|new| new.ahead(topic).is_none()) {
                 self.make_good(now, slot, note);
             }
         }
     }
 
-    /// Sends a session what its topic retains now.
+    /// Sends a session the topic's current retained message.
     fn make_good(&mut self, now: Millis, slot: SessionSlot, note: &RetainedNote) {
         let Some(target) = self.sessions.target_of_new(slot, &note.topic) else { return };
         let mut found: Option<RetainedMessage> = None;
@@ -245,7 +241,7 @@ impl Engine {
         }
     }
 
-    /// More has changed than is remembered: new Subscriptions are served as at their beginning.
+    /// Restarts the retained lookup for new subscriptions after the change history overflows.
     fn search_anew(&mut self, now: Millis, only: Option<SessionSlot>) {
         let change = self.retained.latest_change();
         let all = self.newcomers.sessions.iter().copied();
@@ -272,7 +268,7 @@ impl Engine {
         }
     }
 
-    /// The search for the retained messages of a Subscription begins.
+    /// Records the start of a subscription's retained lookup.
     pub(super) fn note_search(&mut self, slot: SessionSlot, cursor: &RetainedCursor) {
         debug_assert_ne!(cursor.options.retain_handling, RetainHandling::DoNotSend);
         let change = self.retained.latest_change();
@@ -284,7 +280,7 @@ impl Engine {
 }
 
 impl Deliveries<'_> {
-    /// A message that is to be retained is about to go to a session.
+    /// Records the live delivery of a message that is being retained.
     pub(super) fn note_live(&mut self, target: &Target, publish: &Publish<'_>) {
         let Some(session) = self.sessions.get_mut(target.session) else { return };
         let connection = self.connections.of(session);
@@ -306,7 +302,7 @@ impl Sessions {
         }
     }
 
-    /// How the new Subscriptions of a session want a topic's retained message.
+    /// The delivery options of the session's new subscriptions that match the topic.
     fn target_of_new(&self, slot: SessionSlot, topic: &str) -> Option<Target> {
         let session = self.get(slot)?;
         let new = session.new_subscriptions.as_ref()?;
@@ -326,7 +322,7 @@ impl Sessions {
     }
 }
 
-/// What took a topic's retained message away.
+/// The empty PUBLISH that deletes a topic's retained message.
 fn removal(topic: &str) -> Publish<'_> {
     Publish {
         dup: false,

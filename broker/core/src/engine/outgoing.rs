@@ -1,4 +1,4 @@
-//! A message on its way out of the engine: what its receivers share.
+//! The delivery state of an outbound message, shared by all its receivers.
 
 use std::sync::Arc;
 
@@ -9,31 +9,31 @@ pub(super) use crate::router::seconds_left;
 use crate::session::{Delivery, Since};
 use crate::types::{Millis, QoS, SubscriptionId};
 
-/// A message that is being delivered, with what its receivers share.
+/// A message that is being delivered.
 #[derive(Debug)]
 pub(super) struct Outgoing<'a> {
     pub(super) publish: &'a Publish<'a>,
     pub(super) expires_at: Millis,
-    /// The Shared Subscription for one member of which it is now.
+    /// The shared subscription that it is currently being delivered to.
     pub(super) share: Option<Arc<str>>,
-    /// Tells it from others where a session that moves gets it at both places; 0: nothing does.
+    /// Deduplicates the message during a session handover; 0 disables that.
     pub(super) number: u64,
-    /// Made when the first session has to keep it.
+    /// Allocated when the first session needs to store the message.
     kept: Option<Arc<Message>>,
-    /// What the replicated state is to do with it.
+    /// The recipients that the replicated state delivers to.
     pub(super) for_state: ForState,
-    /// What is known of the hook for its deliveries.
+    /// Whether a delivery hook applies.
     pub(super) exit: Exit,
 }
 
 /// Whether a message passes a hook on its way to a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
-    /// Its topic decides.
+    /// Not yet determined from the topic.
     Unknown,
-    /// Its route knows that it doesn't. It still waits behind those that do.
+    /// The route has no hook. The message still waits behind held ones.
     Plain,
-    /// It has had its turn.
+    /// The hooks have already run.
     Released,
 }
 
@@ -51,12 +51,12 @@ impl<'a> Outgoing<'a> {
         }
     }
 
-    /// The same under its number.
+    /// Sets the deduplication number.
     pub(super) fn numbered(self, number: u64) -> Self {
         Self { number, ..self }
     }
 
-    /// A message that a session has kept; `publish` is what it holds.
+    /// Wraps a stored message. `publish` is its decoded form.
     pub(super) fn again(publish: &'a Publish<'a>, message: &Arc<Message>) -> Self {
         let kept = Some(Arc::clone(message));
         Self { kept, ..Self::new(publish, message.expires_at()) }
@@ -82,10 +82,10 @@ impl<'a> Outgoing<'a> {
     }
 }
 
-/// What became of an attempt to send.
+/// The result of a send attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sent {
     Yes,
-    /// It will never fit.
+    /// The packet exceeds the client's Maximum Packet Size.
     TooLarge,
 }

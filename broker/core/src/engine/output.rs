@@ -1,4 +1,4 @@
-//! Bytes for clients: appending packets, handing them to the driver, hearing that they left.
+//! Connection output buffers: appends packets, and tracks the bytes that the driver writes.
 
 use super::{Engine, EngineConfig};
 use crate::codec::packet::Packet;
@@ -7,8 +7,8 @@ use crate::connection::{ConnectionSlot, Connections, Outlet};
 use crate::engine::parts::Outputs;
 use crate::types::{ConnectionId, Millis, PacketId, ProtocolVersion};
 
-/// Factor by which a connection's output may exceed its soft maximum before its input is paused:
-/// answers to what it sends are not dropped, so it must send no more.
+/// Input is paused when output exceeds its soft limit by this factor, because responses to the
+/// client's packets cannot be dropped.
 const OUTPUT_PAUSE_FACTOR: usize = 2;
 
 /// PUBACK, PUBREC, PUBREL or PUBCOMP, by its first byte. Spec: MQTT 5.0 section 2.1.
@@ -40,14 +40,14 @@ impl Engine {
         self.connections.get(connection).map_or(&[], |connection| connection.output.pending())
     }
 
-    /// The first `bytes` of [`output`](Self::output) are written. Messages that waited for room
-    /// may follow: then the connection is touched again.
+    /// Reports that the first `bytes` of [`output`](Self::output) were written. Queued messages may
+    /// refill the buffer, which marks the connection as touched again.
     pub fn output_written(&mut self, now: Millis, connection: ConnectionId, bytes: usize) {
         self.counters.bytes_sent += bytes as u64;
         if let Some(state) = self.connections.get_mut(connection)
             && state.is_paused
         {
-            // It is not read, but it reads: that is a sign of life too.
+            // While input is paused, write progress counts as keep-alive activity.
             state.last_received = now;
         }
         let left = self.connections.consume(connection, bytes);
@@ -66,7 +66,7 @@ impl Engine {
 }
 
 impl Outputs<'_> {
-    /// Appends a packet. One that is larger than the client accepts is left out: `false`.
+    /// Appends a packet. Returns `false` if it exceeds the client's Maximum Packet Size.
     pub(super) fn send(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) -> bool {
         let Some(Outlet { version, packet_bytes_max, out, .. }) = self.connections.outlet(slot)
         else {
@@ -86,9 +86,9 @@ impl Outputs<'_> {
         is_sent
     }
 
-    /// Appends a PUBACK, PUBREC, PUBREL or PUBCOMP. Written here: at QoS 1 and 2 these are most of
-    /// the packets. Spec: MQTT 5.0 sections 3.4 to 3.7; Success is left out. Its at most 5 bytes are
-    /// what the shortest CONNACK has, so a client that is in accepts them [MQTT-3.1.2-24].
+    /// Appends a PUBACK, PUBREC, PUBREL or PUBCOMP, encoded inline because this is a hot path.
+    /// Spec: MQTT 5.0 sections 3.4 to 3.7; Success is omitted. At 5 bytes or fewer it is no longer
+    /// than any CONNACK, so every connected client accepts it [MQTT-3.1.2-24].
     #[inline(always)]
     pub(super) fn send_ack(
         &mut self,
@@ -110,7 +110,7 @@ impl Outputs<'_> {
 }
 
 impl EngineConfig {
-    /// Whether the connection owes too much output to take more input.
+    /// Whether the output backlog is large enough to pause input.
     pub(super) fn is_output_full(&self, bytes: usize) -> bool {
         bytes > (self.mqtt.output_bytes_max as usize).saturating_mul(OUTPUT_PAUSE_FACTOR)
     }

@@ -1,8 +1,7 @@
-//! A new policy: live sessions are looked at again, in place.
+//! Applies a new access policy to existing sessions.
 //!
-//! Their new rights hold from the first moment, for all that is published, delivered and subscribed
-//! to. What takes longer comes in portions, so that a driver can do other work between them: who may
-//! not stay, and which Subscriptions end.
+//! New ACLs apply immediately to every publish, delivery and subscribe. Disconnecting clients and
+//! removing subscriptions takes longer, so it runs in batches between the driver's other work.
 
 use std::sync::Arc;
 
@@ -18,46 +17,45 @@ use crate::scan::{BATCH_BUDGET, Scan};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
-/// Sessions that are still to be looked at, with their serial numbers.
+/// Sessions that still need a recheck, with their serial numbers.
 pub(super) type Unchecked = Vec<(SessionSlot, u32)>;
 
 impl Engine {
-    /// Disconnects an outside user. The session stays for the next login.
+    /// Disconnects an external user. The session is kept for the next login.
     pub fn end_login(&mut self, now: Millis, connection: ConnectionId, end: LoginEnd) {
         let state = self.connections.get(connection);
         if state.is_some_and(|state| !state.is_open() && !state.is_closing()) {
-            // A cached answer has let it in, and CONNACK is still due. Its next attempt gets the truth.
+            // Accepted from the cache, but no CONNACK yet. A retry gets the current result.
             return self.refuse_connect(now, connection, ReasonCode::ServerUnavailable);
         }
-        // A will has the rights of the login, so it is dropped once these are in doubt.
+        // The will uses the login's permissions, so it is dropped if those may be revoked.
         let will = if end == LoginEnd::Expired { WillFate::Published } else { WillFate::Dropped };
         self.close(now, connection, Some(Fault::Login(end)), will);
     }
 
-    /// Ends a connection whose certificate is revoked with 0x98, and drops its will.
+    /// Disconnects a client with a revoked certificate (0x98), and drops its will.
     pub fn end_revoked(&mut self, now: Millis, connection: ConnectionId) {
         self.close(now, connection, Some(Fault::Revoked), WillFate::Dropped);
     }
 
-    /// A new policy holds: sessions it concerns are looked at again.
+    /// Applies a new policy and rechecks the affected sessions.
     ///
-    /// A client that is deleted, suspended, or whose password or certificate no longer counts is
-    /// disconnected with 0x98 and its will is dropped, as in Mosquitto. The others keep their
-    /// connections; Subscriptions that they may no longer hold end. Sessions without a connection
-    /// lose such Subscriptions too.
+    /// A client whose user is deleted or suspended, or whose credential is no longer valid, is
+    /// disconnected with 0x98 and its will is dropped, as in Mosquitto. Other clients stay
+    /// connected. All sessions, including offline ones, lose unauthorised subscriptions.
     ///
-    /// The session of a user who is deleted or suspended ends, connected or not; a new password
-    /// leaves it to whoever knows that. Messages that wait are looked at again when they are sent.
+    /// A deleted or suspended user's sessions are removed, but a password change keeps them. Queued
+    /// messages are authorised again when they are sent.
     pub fn set_policy(&mut self, now: Millis, policy: Arc<Policy>) {
         self.begin_policy(now, policy);
         while self.continue_policy(now) {}
     }
 
-    /// As [`set_policy`](Self::set_policy), in portions: the policy is enforced once
-    /// [`continue_policy`](Self::continue_policy) says so.
+    /// Like [`set_policy`](Self::set_policy), but in batches: the policy is fully enforced once
+    /// [`continue_policy`](Self::continue_policy) returns `false`.
     ///
-    /// Until then no message passes that it forbids. Users whose own records have changed are done
-    /// with at once. Another policy may begin meanwhile: what is left is looked at by that one.
+    /// Forbidden messages are blocked from the start, and users whose records changed are handled
+    /// immediately. A newer policy may start meanwhile, and takes over the remaining sessions.
     pub fn begin_policy(&mut self, now: Millis, policy: Arc<Policy>) {
         let earlier = std::mem::replace(&mut self.policy, policy);
         self.follow_bans(now);
@@ -68,7 +66,7 @@ impl Engine {
         }
         let slots = self.sessions.concerned_by(&renewal);
         if renewal.concerns_admission() {
-            // All are looked at from the beginning.
+            // Restart the scan.
             self.unchecked.clear();
         }
         let mut urgent = Vec::new();
@@ -85,21 +83,21 @@ impl Engine {
                 session.is_recheck_due = true;
                 session.has_unchecked_filters = true;
             }
-            // What is retained goes on being sent for a Subscription without asking for it again.
+            // Retained delivery in progress does not recheck its subscription, so do it now.
             if is_named || is_changed && !session.retained_cursors.is_empty() {
                 urgent.push(slot);
             } else if is_changed && !is_unchecked || renewal.concerns_admission() {
                 self.unchecked.push((slot, session.serial));
             }
         }
-        // Rights to publish and to receive are remembered by route.
+        // Routes cache publish and receive permissions.
         self.router.forget_routes();
         for slot in urgent {
             self.look_again(now, slot, &earlier);
         }
     }
 
-    /// Looks at some more of the sessions that a new policy concerns; `false` when all are done.
+    /// Rechecks the next batch of affected sessions. Returns `false` when all are done.
     pub fn continue_policy(&mut self, now: Millis) -> bool {
         if self.continue_bans(now) {
             return true;
@@ -109,14 +107,14 @@ impl Engine {
             let Some((slot, serial)) = self.unchecked.pop() else { return 0 };
             let session = self.sessions.get(slot).filter(|session| session.serial == serial);
             let Some(work) = session.map(|session| session.subscriptions.len()) else { return 0 };
-            // Of users whose records have changed there is none here.
+            // Users whose records changed have already been handled.
             self.look_again(now, slot, &policy);
             work
         });
         scan.cursor().is_some()
     }
 
-    /// Ends what the session has lost the right to: itself, its connection, or Subscriptions.
+    /// Removes the session, its connection or its subscriptions if no longer authorised.
     fn look_again(&mut self, now: Millis, slot: SessionSlot, earlier: &Policy) {
         let Some(session) = self.sessions.get(slot) else { return };
         let (identity, client_id) = (&session.identity, &session.client_id);
@@ -151,7 +149,7 @@ impl Engine {
         }
     }
 
-    /// Whether nobody may act any more as the user that the session belongs to.
+    /// Whether the session's user has been deleted or suspended.
     fn is_user_gone(&self, slot: SessionSlot, earlier: &Policy) -> bool {
         let Some(session) = self.sessions.get(slot) else { return false };
         let username = session.identity.username.as_deref();

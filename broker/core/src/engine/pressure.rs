@@ -1,4 +1,4 @@
-//! Memory is scarce: the heaviest publishers are not read until it is no longer.
+//! Memory backpressure: pauses the heaviest publishers while memory is low.
 
 use super::Engine;
 use crate::codec::packet::Packet;
@@ -6,21 +6,20 @@ use crate::connection::PauseReason;
 use crate::memory_budget::Pressure;
 use crate::types::{ConnectionId, Millis};
 
-/// Who publishes while memory is scarce.
+/// Tracks publishers while memory is low.
 #[derive(Debug, Default)]
 pub(super) struct PressureState {
     level: Pressure,
-    /// Who has published in this interval.
+    /// Connections that have published in this interval.
     publishers: Vec<ConnectionId>,
-    /// Who waits.
+    /// Paused connections.
     pressed: Vec<ConnectionId>,
 }
 
 impl Engine {
-    /// Memory is so scarce now. The driver says so at each change, and again at the end of each
-    /// interval while it is scarce: then whoever has published as much as the average of all who
-    /// have, or more, is not read until it is not scarce any more. It may say so when memory is not
-    /// scarce, too: each time [`Counters::buffered_bytes`](super::Counters) is brought up to date.
+    /// Sets the memory pressure level. The driver calls it on each change, and after each interval
+    /// while memory is low. Publishers at or above the average volume are then paused until memory
+    /// recovers. Every call, at any level, updates [`Counters::buffered_bytes`](super::Counters).
     pub fn set_pressure(&mut self, now: Millis, pressure: Pressure) {
         self.pressure.level = pressure;
         self.counters.buffered_bytes = self.connections.buffered_bytes();
@@ -33,7 +32,7 @@ impl Engine {
         self.counters.pressed_bytes = pressed.map(|waits| waits.input.capacity() as u64).sum();
     }
 
-    /// A PUBLISH while memory is scarce: counts for its sender.
+    /// Charges a PUBLISH to its sender while memory is low.
     #[inline]
     pub(super) fn press(&mut self, id: ConnectionId, packet: &Packet<'_>, bytes: usize) {
         if self.pressure.level != Pressure::None && matches!(packet, Packet::Publish(_)) {

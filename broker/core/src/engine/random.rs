@@ -1,6 +1,6 @@
-//! Random choices out of the engine's seed. Pure: the same seed gives the same choices.
+//! A seeded pseudo-random number generator. Pure: the same seed gives the same sequence.
 
-/// SplitMix64, which is short and spreads well. Not for secrets.
+/// SplitMix64: small and well distributed, but not cryptographically secure.
 #[derive(Debug)]
 pub(super) struct Random {
     state: u64,
@@ -21,7 +21,7 @@ impl Random {
     }
 }
 
-/// Brings a hash below `bound`, evenly; by its upper half.
+/// Maps the upper 32 bits of a hash uniformly to `0..bound`.
 pub(super) const fn scale(hash: u64, bound: u32) -> u32 {
     (((hash >> 32) * bound as u64) >> 32) as u32
 }

@@ -1,5 +1,5 @@
-//! How fast clients may publish: each client by its user's quotas and its listener's, and all of a
-//! listener together. What is beyond waits in the client; nothing is dropped.
+//! Publish rate limits per client and per listener. A client over its limit is paused, and no
+//! messages are dropped.
 
 use broker_policy::{Policy, Quotas};
 
@@ -9,17 +9,17 @@ use crate::connection::{Connection, PauseReason, RateLimit, least};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
-/// How fast the clients of a listener may publish; without numbers, as they like.
+/// A listener's publish rate limits. Unset values are unlimited.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ListenerRates {
-    /// Each client, if its user's quotas don't ask for less.
+    /// The per-client limit, unless the user's quotas are lower.
     pub client: Quotas,
-    /// All clients of the listener together, as far as they are this engine's.
+    /// The combined limit for the listener's clients on this engine.
     pub all: Quotas,
 }
 
 impl Engine {
-    /// A PUBLISH uses the quotas that bind the client; once one is used up, what follows waits.
+    /// Charges a PUBLISH to the client's quotas, and pauses its input if one is exhausted.
     pub(super) fn charge_quota(
         &mut self,
         now: Millis,
@@ -44,8 +44,8 @@ impl Engine {
         }
     }
 
-    /// Gives the session's connection the quotas of its user and of its listener. (Each connection
-    /// of a user has them for itself. The driver meters callers.)
+    /// Applies the user and listener quotas to the session's connection. Each connection has its
+    /// own allowance. The driver limits HTTP callers.
     pub(super) fn set_rate_limit(&mut self, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot).filter(|it| !it.client_id.is_http()) else {
             return;
@@ -76,8 +76,8 @@ impl EngineConfig {
         }
     }
 
-    /// Largest packet that is taken from a client, in bytes: the broker's own limit, or what its
-    /// quota of bytes lets through in bearable time.
+    /// The largest packet accepted from a client: the broker's limit, or less if the client's byte
+    /// rate limit would take too long to admit it.
     pub(super) fn packet_bytes_max(&self, connection: &Connection) -> u32 {
         let by_quota =
             connection.rate_limit.as_ref().map_or(u32::MAX, |limit| limit.packet_bytes_max());
@@ -85,7 +85,7 @@ impl EngineConfig {
     }
 }
 
-/// The meters of listeners whose clients together have quotas.
+/// Creates the rate limiters for listeners that have a combined quota.
 pub(super) fn listener_limits(rates: &[ListenerRates]) -> Vec<Option<Box<RateLimit>>> {
     let limits: Vec<_> = rates.iter().map(|rates| RateLimit::new(&rates.all)).collect();
     match limits.iter().all(Option::is_none) {

@@ -1,7 +1,7 @@
-//! What a refusal tells the client to change: its reason code and Reason String.
+//! Reason codes and Reason Strings for rejections and disconnects.
 //!
-//! All texts stand here, but for the gate's, the extensions' and those of packets that can't be read, which are
-//! [`DecodeError`]'s. Spec: MQTT 5.0 section 4.13.
+//! All texts are defined here, except those from schemas, extensions and [`DecodeError`]. Spec:
+//! MQTT 5.0 section 4.13.
 
 use std::borrow::Cow;
 
@@ -14,63 +14,62 @@ use crate::codec::{DecodeError, PacketType, ReasonCode};
 use crate::connection::ConnectionSlot;
 use crate::engine::parts::Outputs;
 
-/// Why a connection ends.
+/// Why the broker closes a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// The client sent what is no packet, or none that it may send.
+    /// The client sent a malformed or forbidden packet.
     Packet(DecodeError),
-    /// The packet does not suit what was said before: a Protocol Error.
+    /// The packet is invalid in the current state: a Protocol Error.
     State(&'static str),
-    /// Its code says it.
+    /// The reason code alone describes the cause.
     Code(ReasonCode),
     /// The Client Identifier lacks the listener's prefix.
     IdPrefix,
     /// An administrator ends the connection.
     Administrator,
-    /// The broker has more than its share of the clients.
+    /// The client is being rebalanced to another broker.
     Moved,
-    /// The login of an outside user ends.
+    /// An external user's login is no longer valid.
     Login(LoginEnd),
     /// The client's certificate is revoked.
     Revoked,
-    /// The client can't go on reading a stream.
+    /// The client cannot continue reading a stream.
     Stream(&'static str),
-    /// The client is banned until this Unix second. It `is_in` if it has had its CONNACK.
+    /// The client is banned until this Unix second. `is_in`: CONNACK was already sent.
     Banned { kind: BanKind, until: u32, is_in: bool },
 }
 
-pub(super) const ALIAS_UNSET: &str =
-    "this topic alias stands for no topic yet: send it with a topic name first";
+pub(super) const ALIAS_UNSET: &str = "this topic alias is not set: send it with a topic name first";
 pub(super) const ACK_OF_OTHER_QOS: &str =
-    "this packet identifier is that of a message of another qos, or at another step";
-pub(super) const SESSION_ENDS: &str = "the session was to end with its connection: ask for a \
-                                       session expiry interval in connect";
-pub(super) const AUTH_NAMES_NO_METHOD: &str = "auth must name the authentication method of connect";
+    "this acknowledgement does not match the QoS or state of its packet identifier";
+pub(super) const SESSION_ENDS: &str = "DISCONNECT cannot raise a session expiry interval of 0: set \
+    it in CONNECT";
+pub(super) const AUTH_NAMES_NO_METHOD: &str = "AUTH must use the authentication method of CONNECT";
 pub(super) const AUTH_OUT_OF_TURN: &str =
-    "auth is out of turn: continue (0x18) after the broker's, begin again (0x19) when that is over";
-pub(super) const NOT_IN_YET: &str = "send nothing but auth or disconnect before connack has come";
-pub(super) const AUTH_WITHOUT_METHOD: &str = "auth needs an authentication method in connect";
-const LACKS_ID_PREFIX: &str = "the client identifier does not begin as clientid_prefixes or \
-                               required_client_id_prefix demands";
+    "unexpected AUTH: send 0x18 only after a challenge, and 0x19 only after the exchange has ended";
+pub(super) const NOT_IN_YET: &str = "only AUTH or DISCONNECT is allowed before CONNACK";
+pub(super) const AUTH_WITHOUT_METHOD: &str = "AUTH requires an authentication method in CONNECT";
+const LACKS_ID_PREFIX: &str = "the client ID must start with a prefix from clientid_prefixes or \
+    required_client_id_prefix";
 
-/// What only callers by HTTP are told.
+/// Reason Strings for HTTP callers only.
 pub(super) mod of_caller {
     use super::{PacketType, ReasonCode};
 
     pub(crate) const OTHER_MESSAGE: &str =
-        "this Idempotency-Key was used for another message: give each message its own";
+        "this Idempotency-Key was used for another message: use a unique key per message";
     pub(crate) const TOO_MANY_KEYS: &str =
-        "this user has too many idempotency keys of the last ten minutes: try again later";
+        "this user sent too many idempotency keys in the last ten minutes: try again later";
     pub(crate) const TAKES_NO_KEY: &str =
-        "messages to $delayed and $CONTROL take no Idempotency-Key: send it without one";
+        "$delayed and $CONTROL topics do not support Idempotency-Key: omit the header";
     pub(crate) const NEEDS_UPGRADE: &str =
         "idempotency keys need feature level 8: try again when all brokers are upgraded";
 
     pub(crate) const fn by_listener(code: ReasonCode) -> &'static str {
         match code {
-            ReasonCode::QoSNotSupported => "this listener takes only qos=0",
-            ReasonCode::RetainNotSupported => "this listener retains nothing: leave out retain",
-            _ => "the topic is too long or too deep behind the listener's mount point",
+            ReasonCode::QoSNotSupported => "this listener accepts only qos=0",
+            ReasonCode::RetainNotSupported => "retained messages are disabled: omit retain",
+            _ => "the topic is too long or has too many levels with the listener's mount point",
         }
     }
 
@@ -109,7 +108,7 @@ impl Fault {
             Self::Code(reason_code) => *reason_code,
             Self::Stream(_) => ReasonCode::ImplementationSpecificError,
             Self::IdPrefix => ReasonCode::NotAuthorized,
-            // Clients know from drains that they should connect again after this code.
+            // Drains use the same code, so clients already reconnect after it.
             Self::Moved => ReasonCode::ServerShuttingDown,
             // DISCONNECT has no code for a ban.
             Self::Banned { is_in: false, .. } => ReasonCode::Banned,
@@ -132,7 +131,7 @@ impl Fault {
             Self::Revoked => Some("the client's certificate is revoked".into()),
             Self::Banned { kind, until, .. } => Some(banned(*kind, *until).into()),
             Self::Login(end) => Some(end.text().into()),
-            Self::Moved => Some("the brokers even out their load: connect again".into()),
+            Self::Moved => Some("the cluster is rebalancing clients: reconnect".into()),
             Self::Administrator => {
                 Some("an administrator or an extension disconnected this client".into())
             }
@@ -142,7 +141,7 @@ impl Fault {
 
 pub(super) fn banned(kind: BanKind, until: u32) -> String {
     let what = match kind {
-        BanKind::ClientId => "client identifier",
+        BanKind::ClientId => "client ID",
         BanKind::Username => "user",
         BanKind::Address => "address",
     };
@@ -150,7 +149,7 @@ pub(super) fn banned(kind: BanKind, until: u32) -> String {
     format!("the {what} is banned until {until}")
 }
 
-/// What the code means in this packet, where there is more to say than its name does.
+/// The Reason String for a code in this packet type, if it adds to the code's name.
 fn text(
     packet: PacketType,
     reason_code: ReasonCode,
@@ -169,22 +168,22 @@ fn text(
 
 const fn of_connack(reason_code: ReasonCode) -> Option<&'static str> {
     Some(match reason_code {
-        ReasonCode::BadUserNameOrPassword => "user name or password is wrong",
+        ReasonCode::BadUserNameOrPassword => "wrong username or password",
         ReasonCode::NotAuthorized => {
-            "not allowed to connect: see whether the user exists, is enabled, and may use this \
-             client identifier and this way to prove itself"
+            "not allowed to connect: check that the user exists, is enabled, and may use this \
+             client ID and authentication method"
         }
-        ReasonCode::ServerUnavailable => "the broker can not take clients now: try again later",
+        ReasonCode::ServerUnavailable => "the broker is not accepting clients: try again later",
         ReasonCode::ServerBusy => {
-            "the broker is busy, or a newer connection took the client identifier: try again later"
+            "the broker is busy, or a newer connection took over the client ID: try again later"
         }
         ReasonCode::BadAuthenticationMethod => {
-            "this authentication method is not offered here: use SCRAM-SHA-256 where passwords are \
-             taken, or connect without one"
+            "unsupported authentication method: use SCRAM-SHA-256 if the listener accepts \
+             passwords, or omit the method"
         }
         ReasonCode::PacketTooLarge => "the will message is too large",
         ReasonCode::QuotaExceeded => {
-            "a limit of connections is reached: close some, or try another broker"
+            "connection limit reached: close some connections, or try another broker"
         }
         _ => return None,
     })
@@ -197,13 +196,13 @@ fn of_publish(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'sta
             "the retained message could not be stored: publish it again".into()
         }
         ReasonCode::TopicNameInvalid => format!(
-            "write $delayed/<seconds>/<topic>, with at most {} seconds",
+            "use $delayed/<seconds>/<topic>, with at most {} seconds",
             config.delayed.seconds_max
         )
         .into(),
         ReasonCode::QuotaExceeded => {
-            "a limit is reached: the payload is larger than this listener takes, or as many \
-             retained or delayed messages are held as may be"
+            "a limit is reached: the payload is too large for this listener, or the retained or \
+             delayed message store is full"
                 .into()
         }
         _ => return None,
@@ -222,7 +221,7 @@ fn of_subscription(
         (_, ReasonCode::NotAuthorized) => "not allowed to subscribe to this topic filter".into(),
         (_, ReasonCode::TopicFilterInvalid) => "this topic filter is not valid".into(),
         (_, ReasonCode::QuotaExceeded) => {
-            format!("a session has at most {} subscriptions", config.sessions.subscriptions_max)
+            format!("the limit is {} subscriptions per session", config.sessions.subscriptions_max)
                 .into()
         }
         _ => return None,
@@ -232,34 +231,33 @@ fn of_subscription(
 fn of_disconnect(reason_code: ReasonCode, config: &EngineConfig) -> Option<Cow<'static, str>> {
     Some(match reason_code {
         ReasonCode::ReceiveMaximumExceeded => format!(
-            "more than {} messages of qos 1 and 2 are not acknowledged: keep to the receive \
-             maximum",
+            "receive maximum exceeded: send at most {} unacknowledged QoS 1 and 2 messages",
             config.mqtt.receive_maximum
         )
         .into(),
         ReasonCode::TopicAliasInvalid if config.mqtt.topic_alias_maximum == 0 => {
-            "topic aliases are not taken: send the topic name".into()
+            "topic aliases are disabled: send the topic name".into()
         }
         ReasonCode::TopicAliasInvalid => {
-            format!("a topic alias must lie in 1 to {}", config.mqtt.topic_alias_maximum).into()
+            format!("a topic alias must be from 1 to {}", config.mqtt.topic_alias_maximum).into()
         }
         ReasonCode::KeepAliveTimeout => {
-            "nothing arrived for one and a half times the keep alive: send pingreq in time".into()
+            "no packet received within 1.5 times the keep alive: send PINGREQ in time".into()
         }
-        ReasonCode::ServerShuttingDown => "the broker shuts down: connect again".into(),
+        ReasonCode::ServerShuttingDown => "the broker is shutting down: reconnect".into(),
         ReasonCode::SessionTakenOver => {
-            "another connection uses this client identifier: give each client its own".into()
+            "another connection uses this client ID: give each client a unique ID".into()
         }
         ReasonCode::NotAuthorized => {
-            "the user did not prove itself again: send auth of the user who is connected".into()
+            "re-authentication failed: send valid credentials of the connected user".into()
         }
-        ReasonCode::AdministrativeAction => "the policy no longer admits this client".into(),
+        ReasonCode::AdministrativeAction => "the policy no longer allows this client".into(),
         _ => return None,
     })
 }
 
 impl EngineConfig {
-    /// Why a connection ends whose packet can't be read. Mosquitto has other codes for some of it.
+    /// Maps a decode error to a disconnect reason. Some codes differ in the Mosquitto profile.
     pub(super) fn fault_of_packet(&self, first_byte: u8, error: DecodeError) -> Fault {
         let code = match (PacketType::from_u8(first_byte >> 4), error) {
             _ if self.mqtt.profile == Profile::Dunlin => None,
@@ -299,8 +297,7 @@ impl Outputs<'_> {
         self.send_with_reason(slot, packet, text.as_deref());
     }
 
-    /// Sends an acknowledgement, which says why something in it is refused; of several refusals
-    /// the first.
+    /// Sends an acknowledgement with the Reason String of its first rejection.
     pub(super) fn send_refusal(
         &mut self,
         slot: ConnectionSlot,
@@ -316,12 +313,12 @@ impl Outputs<'_> {
         }
     }
 
-    /// Sends a packet with the gate's text.
+    /// Sends a packet with a Reason String from validation.
     pub(super) fn send_explained(&mut self, slot: ConnectionSlot, packet: Packet<'_>, text: &str) {
         self.send_with_reason(slot, packet, self.wants_reason(slot).then_some(text));
     }
 
-    /// Mosquitto sends none; a client may not want them [MQTT-3.1.2-29].
+    /// Mosquitto sends no Reason Strings, and a client may opt out [MQTT-3.1.2-29].
     fn wants_reason(&self, slot: ConnectionSlot) -> bool {
         (self.config.mqtt.profile != Profile::Mosquitto || self.is_caller(slot))
             && self.connections.at(slot).is_some_and(|connection| {
@@ -329,8 +326,8 @@ impl Outputs<'_> {
             })
     }
 
-    /// The packet goes without the text where it would be too large with it [MQTT-3.2.2-19]
-    /// [MQTT-3.4.2-2] [MQTT-3.5.2-2] [MQTT-3.9.2-1] [MQTT-3.11.2-1] [MQTT-3.14.2-3].
+    /// Omits the Reason String if it would make the packet too large [MQTT-3.2.2-19] [MQTT-3.4.2-2]
+    /// [MQTT-3.5.2-2] [MQTT-3.9.2-1] [MQTT-3.11.2-1] [MQTT-3.14.2-3].
     fn send_with_reason(&mut self, slot: ConnectionSlot, packet: Packet<'_>, text: Option<&str>) {
         let is_sent = text.is_some_and(|text| self.send(slot, &packet.with_reason_string(text)));
         if !is_sent {

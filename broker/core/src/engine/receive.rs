@@ -1,7 +1,8 @@
-//! Bytes from clients: cutting them into packets, each to its handler.
+//! Decodes client input into packets, and dispatches them to their handlers.
 //!
 //! Input is buffered while a connection has any [`PauseReason`]. A packet whose handler is
-//! [blocked](Interrupt::Blocked) stays at the front of that buffer, so packets take effect in order.
+//! [blocked](Interrupt::Blocked) stays at the front of that buffer, so packets take effect in
+//! order.
 
 use super::close::WillFate;
 use super::reason::{self, Fault};
@@ -34,7 +35,7 @@ impl<F: Into<Fault>> From<F> for Interrupt {
 }
 
 impl Engine {
-    /// Bytes have arrived. A partial packet at their end is kept.
+    /// Processes bytes from a client, and buffers a trailing partial packet.
     pub fn receive(&mut self, now: Millis, connection: ConnectionId, bytes: &[u8]) -> Intake {
         let Some(state) = self.connections.get_mut(connection) else { return Intake::Open };
         if state.is_closing() {
@@ -175,7 +176,7 @@ impl Engine {
     #[inline(always)]
     fn handle(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
         match packet {
-            // It is refused where it finds no session.
+            // The handler rejects a PUBLISH without a session.
             Packet::Publish(publish) => return self.handle_publish(now, id, publish),
             _ if self.connections.is_exchanging(id) => self.handle_in_exchange(now, id, packet),
             Packet::PubAck(ack) => self.handle_puback(now, slot_of(id), ack)?,
@@ -187,7 +188,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The packets that carry no message. They stay out of the loop over packets, which they would slow down.
+    /// Handles the less frequent packet types, out of line to keep the packet loop fast.
     #[inline(never)]
     fn handle_rarer(&mut self, now: Millis, id: ConnectionId, packet: &Packet<'_>) -> Handled {
         match packet {
@@ -199,7 +200,7 @@ impl Engine {
             }
             Packet::Disconnect(disconnect) => self.handle_disconnect(now, id, disconnect)?,
             Packet::Auth(auth) => self.handle_auth(id, auth)?,
-            // The decoder lets no server's packet through.
+            // The decoder already rejects server-to-client packets.
             _ => return Err(ReasonCode::ProtocolError.into()),
         }
         Ok(())
@@ -216,7 +217,7 @@ impl Engine {
         if let Some(session) = slot.and_then(|slot| self.sessions.get_mut(slot))
             && let Some(seconds) = disconnect.session_expiry_seconds
         {
-            // A session that was to end with its connection cannot be kept after all.
+            // DISCONNECT must not raise a Session Expiry Interval of 0.
             if session.expiry_seconds == 0 && seconds > 0 {
                 return Err(Fault::State(reason::SESSION_ENDS));
             }
@@ -247,7 +248,7 @@ impl EngineConfig {
     fn must_pause(&self, connection: &Connection) -> bool {
         match connection.stage {
             _ if !connection.pauses.is_empty() => true,
-            // In an exchange the client may be the one who is waited for.
+            // Enhanced authentication may be waiting for the client's next AUTH.
             Stage::Authenticating(_) => {
                 let exchange = connection.exchange.as_deref();
                 exchange.is_none_or(|exchange| exchange.step != ExchangeStep::Client)

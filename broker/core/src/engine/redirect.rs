@@ -1,4 +1,4 @@
-//! Clients that are sent to another server. Spec: MQTT 5.0 section 4.11.
+//! Server redirection. Spec: MQTT 5.0 section 4.11.
 
 use std::sync::Arc;
 
@@ -9,8 +9,7 @@ use crate::codec::packet::Packet;
 use crate::connection::ConnectionSlot;
 
 impl Engine {
-    /// Where clients are sent while this broker is drained, instead of where the configuration says;
-    /// `None` ends that.
+    /// Overrides the configured Server Reference during a drain. `None` clears the override.
     pub fn set_drain_reference(&mut self, reference: Option<Arc<str>>) {
         self.drain_reference = reference;
     }
@@ -19,7 +18,7 @@ impl Engine {
         self.drain_reference.as_ref().or(self.config.redirect.server_reference.as_ref())
     }
 
-    /// Why a client has to leave that this server does not keep: for another one, if one is named.
+    /// The redirect reason code if a Server Reference is set, or else `otherwise`.
     pub(super) fn departure(&self, otherwise: ReasonCode) -> ReasonCode {
         match self.server_reference() {
             Some(_) => ReasonCode::UseAnotherServer,
@@ -27,8 +26,8 @@ impl Engine {
         }
     }
 
-    /// CONNACK or DISCONNECT with the reason of its end, and the other server where that is the
-    /// reason. The name goes before the Reason String where both are too much.
+    /// Sends a final CONNACK or DISCONNECT, with the Server Reference for a redirect. The reference
+    /// takes priority over the Reason String if both do not fit.
     pub(super) fn send_end(&mut self, slot: ConnectionSlot, packet: Packet<'_>, fault: &Fault) {
         let reference = self.server_reference().cloned();
         let reference = reference.filter(|_| fault.reason_code() == ReasonCode::UseAnotherServer);

@@ -1,7 +1,7 @@
-//! Members of groups that come and go: what waits for one that has left goes to another one.
+//! Redispatches shared subscription messages when a group member leaves.
 //!
-//! What was sent with QoS 1 and not acknowledged goes too once the session ends; what was sent with
-//! QoS 2 goes to nobody else. Spec: MQTT 5.0 section 4.8.2 [MQTT-4.8.2-4] [MQTT-4.8.2-5].
+//! Unacknowledged QoS 1 messages are also redispatched once the session ends; sent QoS 2 messages
+//! never are. Spec: MQTT 5.0 section 4.8.2 [MQTT-4.8.2-4] [MQTT-4.8.2-5].
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::topic::is_shared;
 use crate::types::Millis;
 
 impl Engine {
-    /// The session's client has gone: what was not sent to it goes to members that are connected.
+    /// Redispatches a disconnected session's unsent messages to connected members.
     pub(super) fn share_queued(&mut self, now: Millis, slot: SessionSlot) {
         let Some(session) = self.sessions.get(slot) else { return };
         if session.queue.is_empty() {
@@ -63,7 +63,7 @@ impl Engine {
 }
 
 impl Registry<'_> {
-    /// The session's client has come or gone: it counts as a member of its groups accordingly.
+    /// Updates the session's online status in its groups.
     pub(super) fn set_member_connected(&mut self, slot: SessionSlot, is_connected: bool) {
         let Some(session) = self.sessions.get(slot) else { return };
         for subscription in session.subscriptions.iter() {
@@ -75,7 +75,7 @@ impl Registry<'_> {
 }
 
 impl Deliveries<'_> {
-    /// Takes what waits in a session for it as a member of the groups that are meant.
+    /// Takes the session's queued messages that belong to the selected groups.
     pub(super) fn take_queued(
         &mut self,
         slot: SessionSlot,

@@ -1,4 +1,4 @@
-//! What the log is told of clients that are not let in, or that a right is missing.
+//! Reports rejected connections and authorisation failures to the driver for logging.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::session::SessionSlot;
 use crate::types::{ClientId, ConnectionId};
 
 impl Deliveries<'_> {
-    /// A connection is not let in, for a reason that the driver does not know.
+    /// Reports a connection that the engine, not the driver, has rejected.
     pub(super) fn tell_refused(
         &mut self,
         connection: ConnectionId,
@@ -32,8 +32,8 @@ impl Deliveries<'_> {
         self.effects.push(Effect::Refused { connection, client_id, username, reason });
     }
 
-    /// A client may not do what it tries. Said once, until it tries the same with another topic: devices
-    /// repeat themselves.
+    /// Reports an authorisation failure. Repeats are suppressed until the topic changes, because
+    /// devices retry.
     pub(super) fn tell_denied(&mut self, slot: SessionSlot, action: Action, topic: &str) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         let told = crc32fast::hash(topic.as_bytes()) ^ action as u32;

@@ -1,4 +1,4 @@
-//! Retained messages for new Subscriptions, as fast as the client takes them.
+//! Proposes retained messages, and sends them to new subscriptions under flow control.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -17,34 +17,33 @@ use crate::router::{Author, Message};
 use crate::session::{Delivery, OnDemand, RetainedCursor, SessionSlot, Since};
 use crate::types::{Millis, ProposalId, QoS};
 
-/// Topics that a call for one session looks at before it leaves the rest for a later pass.
+/// Maximum topics scanned per call for one session.
 const SEARCH_TOPICS_MAX: usize = 256;
 
-/// Topics that a pass looks at for all sessions with a search that is not done.
+/// Maximum topics scanned per event-loop iteration across all unfinished lookups.
 const PASS_TOPICS_MAX: usize = 4096;
 
-/// Bytes of messages that the end of a connection puts into its session's queue at most.
+/// Maximum bytes of retained messages queued for a session when it disconnects.
 const PARTING_BYTES_MAX: usize = 1024 * 1024;
 
-/// Sessions whose search for retained messages is to go on, each once, in order.
+/// Sessions with an unfinished retained lookup, in order and without duplicates.
 #[derive(Debug, Default)]
 pub(super) struct Searches {
     sessions: VecDeque<(SessionSlot, u32)>,
-    /// When the first of them was left behind.
+    /// When the first lookup was suspended.
     since: Millis,
 }
 
 impl Searches {
-    /// When they are to go on: at once, in a pass of their own.
+    /// When to resume the lookups: immediately, in a new iteration.
     pub(super) fn next(&self) -> Option<Millis> {
         (!self.sessions.is_empty()).then_some(self.since)
     }
 }
 
 impl Engine {
-    /// Sends retained messages until the client's window or output is full; an acknowledgement
-    /// or written output brings the engine back here. A search among many topics goes on in later
-    /// passes, so that other clients are served meanwhile.
+    /// Sends retained messages until the in-flight window or output buffer is full; an
+    /// acknowledgement or a write resumes it. A long lookup is spread over several iterations.
     pub(super) fn send_retained(&mut self, now: Millis, slot: SessionSlot) {
         if self.sessions.get(slot).is_some_and(|session| !session.is_searching) {
             let mut budget = SEARCH_TOPICS_MAX;
@@ -52,7 +51,7 @@ impl Engine {
         }
     }
 
-    /// Goes on with the searches that were left behind.
+    /// Resumes suspended lookups.
     pub(super) fn continue_searches(&mut self, now: Millis) {
         let mut budget = PASS_TOPICS_MAX;
         for _ in 0..self.searches.sessions.len() {
@@ -87,7 +86,7 @@ impl Engine {
                 },
             );
             let Some(session) = self.sessions.get_mut(slot) else { return };
-            // Many filters that match nothing are work too.
+            // Filters that match nothing also consume budget.
             *budget = budget.saturating_sub(1);
             if let RetainedSearch::Stopped { after } = search {
                 cursor.after = after;
@@ -105,7 +104,7 @@ impl Engine {
         }
     }
 
-    /// Whether no new Subscription gets the message, since its publisher has lost the right. It is counted.
+    /// Whether to withhold (and count) a message whose publisher is no longer authorised.
     pub(super) fn withholds(&mut self, message: &RetainedMessage) -> bool {
         let is_withheld =
             self.config.retained.check_source && message.has_outlived_right(&self.policy);
@@ -125,8 +124,8 @@ impl Engine {
         self.searches.sessions.push_back((slot, session.serial));
     }
 
-    /// The connection of a durable session ends: what its Subscriptions still wait for is put into
-    /// its queue, as nobody looks for it again.
+    /// Queues a durable session's outstanding retained messages on disconnect, because the lookup
+    /// is not resumed later.
     pub(super) fn queue_rest_of_retained(&mut self, now: Millis, slot: SessionSlot) {
         let source = Arc::clone(&self.retained);
         let (mut budget, mut room) = (PASS_TOPICS_MAX, PARTING_BYTES_MAX);
@@ -148,7 +147,7 @@ impl Engine {
                 }
                 ControlFlow::Continue(())
             });
-            // Many filters that match nothing are work too.
+            // Filters that match nothing also consume budget.
             budget = budget.saturating_sub(1);
             if budget == 0 || matches!(search, RetainedSearch::Stopped { .. }) {
                 return;
@@ -158,7 +157,7 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// A retained PUBLISH as it is kept, before it has its time of expiry.
+    /// Converts a retained PUBLISH to its stored form, without an expiry time yet.
     pub(super) fn to_retain(
         &self,
         publish: &Publish<'_>,
@@ -168,15 +167,15 @@ impl Proposals<'_> {
         Some(Message::new(publish, Millis::NEVER).ok()?.by(author.filter(|_| is_named)))
     }
 
-    /// Has the cluster keep the [message](Self::to_retain), or take the topic's message away if this one
-    /// is empty. [MQTT-3.3.1-5] [MQTT-3.3.1-6]
+    /// Proposes retaining the [message](Self::to_retain), or deleting the topic's retained message
+    /// if the payload is empty. [MQTT-3.3.1-5] [MQTT-3.3.1-6]
     pub(super) fn propose_retained(
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
         message: Option<Message>,
     ) -> Option<ProposalId> {
-        // What takes a message away makes room.
+        // A deletion frees space, so it is always allowed.
         if !publish.payload.is_empty()
             && let Some(proposal) = self.turn_down(now)
         {
@@ -196,7 +195,7 @@ impl Proposals<'_> {
         Some(proposal)
     }
 
-    /// Sends one retained message; `false` when there is no room for it now.
+    /// Sends one retained message. Returns `false` if the client cannot accept it yet.
     fn offer_retained(
         &mut self,
         now: Millis,
@@ -241,7 +240,7 @@ impl Proposals<'_> {
 }
 
 impl Deliveries<'_> {
-    /// The next cursor, if its session has a connection with room and nothing waits before it.
+    /// The next cursor, if the connection has capacity and no earlier message is pending.
     fn next_cursor(&mut self, slot: SessionSlot) -> Option<RetainedCursor> {
         let session = self.sessions.get(slot)?;
         if session.retained_cursors.is_empty() || !session.queue.is_empty() {
@@ -254,7 +253,7 @@ impl Deliveries<'_> {
         self.sessions.get_mut(slot)?.retained_cursors.pop_front()
     }
 
-    /// With which QoS the session receives it; `None` if it may not.
+    /// The delivery QoS; `None` if the session must not receive the message.
     fn receives_retained(
         &mut self,
         slot: SessionSlot,
@@ -271,7 +270,7 @@ impl Deliveries<'_> {
             && let Some(publish) = message.publish()
             && new.ahead(publish.topic).is_some_and(|last| last != payload_digest(publish.payload))
         {
-            // It has had the value that is about to take this one's place.
+            // The session already received the value that is about to replace this one.
             return None;
         }
         Some(self.config.sent_qos(message.qos(), cursor.options.qos))
@@ -279,7 +278,7 @@ impl Deliveries<'_> {
 }
 
 impl Outputs<'_> {
-    /// When a retained message goes: by its own interval, or the broker's.
+    /// A retained message's expiry time, from its own interval or the broker's limit.
     pub(super) fn retained_expiry(&mut self, now: Millis, publish: &Publish<'_>) -> Millis {
         let asked = expiry(now, publish);
         let granted = match self.config.retained.expiry_max_seconds {

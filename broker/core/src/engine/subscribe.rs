@@ -1,4 +1,4 @@
-//! SUBSCRIBE and UNSUBSCRIBE, and the answers that wait until others know of them.
+//! Handles SUBSCRIBE and UNSUBSCRIBE, and defers responses until filters have propagated.
 //!
 //! Spec: MQTT 5.0 sections 3.8 to 3.11.
 
@@ -22,7 +22,7 @@ use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
 use crate::types::{ConnectionId, Millis, PacketId, QoS, SubscriptionId};
 
-/// An answer that leaves when an interest change is known to all others.
+/// An action deferred until all peers have confirmed a subscription interest change.
 #[derive(Debug)]
 pub(super) enum Waiting {
     ConnAck {
@@ -32,17 +32,17 @@ pub(super) enum Waiting {
         connection: ConnectionId,
         answer: Box<SubscribeAnswer>,
     },
-    /// What came meanwhile to where the session was can be fetched.
+    /// Fetch the remaining messages from the session's previous engine.
     FetchRest {
         claim: Claim,
     },
-    /// Nothing more comes for a session that was given away.
+    /// Mark a handed-over session's remaining messages as complete.
     RestIsWhole {
         claim: Claim,
     },
 }
 
-/// What a SUBSCRIBE leads to.
+/// A pending SUBACK, and the retained lookups that follow it.
 #[derive(Debug)]
 pub(super) struct SubscribeAnswer {
     pub(super) packet_id: PacketId,
@@ -50,7 +50,7 @@ pub(super) struct SubscribeAnswer {
     pub(super) cursors: Vec<RetainedCursor>,
 }
 
-/// A Subscription that was made.
+/// A newly added subscription.
 pub(super) struct Added {
     pub(super) subscription: Subscription,
     pub(super) is_new: bool,
@@ -101,7 +101,7 @@ impl Engine {
                 continue;
             }
             if position >= self.config.sessions.subscriptions_max as usize {
-                // More than a session may hold: not worth a look.
+                // Filters beyond the session's limit are rejected unchecked.
                 self.counters.limits.subscriptions += 1;
                 reason_codes.push(ReasonCode::QuotaExceeded);
                 continue;
@@ -143,8 +143,8 @@ impl Engine {
         Ok(self.registry().add_subscription(slot, subscription))
     }
 
-    /// Removes the Subscription at this place in its session's list. What waits for it as a member
-    /// of a group goes to another one; what is sent already stays. [MQTT-3.10.4-3]
+    /// Removes the session's subscription at index `at`. Its queued group messages are
+    /// redispatched; in-flight ones stay. [MQTT-3.10.4-3]
     pub(super) fn remove_subscription(&mut self, now: Millis, slot: SessionSlot, at: usize) {
         let Some(subscription) = self.registry().drop_subscription(slot, at) else { return };
         self.emit_subscription(now, Event::Unsubscribed, slot, &subscription);
@@ -161,7 +161,7 @@ impl Engine {
         self.waiting.insert((seq, self.waiting_count), waiting);
     }
 
-    /// Every other worker and live node knows the interest changes up to `seq`.
+    /// Reports that all other workers and live nodes have the interest changes up to `seq`.
     pub fn interest_confirmed(&mut self, now: Millis, seq: InterestSeq) {
         self.router.confirm(seq);
         let later = self.waiting.split_off(&(InterestSeq(self.router.confirmed().0 + 1), 0));
@@ -177,7 +177,7 @@ impl Engine {
         }
     }
 
-    /// SUBACK, and the retained messages after it.
+    /// Sends SUBACK, followed by the retained messages.
     pub(super) fn answer_subscribe(
         &mut self,
         now: Millis,
@@ -200,9 +200,9 @@ impl Engine {
         cursors.iter().for_each(|cursor| self.note_search(slot, cursor));
         if let Some(session) = self.sessions.get_mut(slot) {
             for cursor in cursors {
-                // It may have been unsubscribed again, or its right been taken away.
+                // The subscription may have been removed or revoked meanwhile.
                 if session.subscription(&cursor.filter).is_some() {
-                    // A filter that is subscribed to again starts anew.
+                    // Resubscribing restarts the retained lookup.
                     session.retained_cursors.retain(|other| other.filter != cursor.filter);
                     session.retained_cursors.push_back(cursor);
                 }
@@ -233,7 +233,7 @@ impl Engine {
         }
         let mut reason_codes = Vec::new();
         for (position, filter) in unsubscribe.filters.iter().enumerate() {
-            // A session holds no more than that; the rest is not worth a look.
+            // Filters beyond the session's limit are not checked.
             reason_codes.push(match position < self.config.sessions.subscriptions_max as usize {
                 true if served.contains_key(&position) => served[&position],
                 true => ruled_filter(filter, rulings.get(position))
@@ -308,7 +308,7 @@ impl Registry<'_> {
 }
 
 impl Deliveries<'_> {
-    /// The Subscription that a session may make.
+    /// Validates and authorises a filter, and builds its subscription.
     pub(super) fn check_subscription(
         &mut self,
         slot: SessionSlot,
@@ -339,8 +339,8 @@ impl Deliveries<'_> {
         let mut options = SubscriptionOptions { qos, ..filter.options };
         let connection = self.connections.of(session);
         if connection.is_some_and(|connection| connection.is_bridge) {
-            // What comes from the other broker must not go back to it, and what is retained here
-            // is to be retained there. No Local is not for groups [MQTT-3.8.3-4].
+            // A bridge must not get its own messages back, and needs the RETAIN flag preserved.
+            // Shared subscriptions do not allow No Local [MQTT-3.8.3-4].
             options.no_local = !is_shared(text);
             options.retain_as_published = true;
         }
@@ -383,7 +383,7 @@ impl Added {
         Self { subscription, is_new: true, seq: InterestSeq(0) }
     }
 
-    /// Where the Subscription's retained messages begin, if it is to be sent any. [MQTT-3.3.1-9]
+    /// The start of the retained lookup, if Retain Handling requires one. [MQTT-3.3.1-9]
     /// [MQTT-3.3.1-10] [MQTT-3.3.1-11]
     pub(super) fn cursor(self) -> Option<RetainedCursor> {
         let Self { subscription: Subscription { filter, options, id }, is_new, .. } = self;
@@ -392,7 +392,7 @@ impl Added {
             RetainHandling::SendAtNewSubscription => is_new,
             RetainHandling::DoNotSend => false,
         };
-        // A group gets none. Spec: MQTT 5.0 section 4.8.2.
+        // Shared subscriptions get no retained messages. Spec: MQTT 5.0 section 4.8.2.
         let wants = wants && !is_shared(&filter);
         wants.then_some(RetainedCursor { filter, options, id, after: None, topic: None })
     }

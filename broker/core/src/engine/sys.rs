@@ -1,7 +1,7 @@
-//! What the broker says of itself: topics below `$SYS`, for sessions of this engine.
+//! Publishes the broker's `$SYS` topics to this engine's sessions.
 //!
-//! Every engine of a node is given the same values and every node has its own, so nothing is
-//! forwarded; groups, whose members may be anywhere, get none.
+//! Values are per node, and all its engines receive them, so nothing is forwarded. Shared
+//! subscriptions, whose members may be on any node, are excluded.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use crate::router::Message;
 use crate::topic::SYS_PREFIX;
 use crate::types::{Millis, QoS};
 
-/// What bridges say of themselves, as any client says something.
+/// The prefix of bridge status topics, which are published like client messages.
 const BRIDGES_PREFIX: &str = "$SYS/broker/connection/";
 
-/// Whether the broker itself speaks under a topic, again and again.
+/// Whether the broker itself publishes this topic periodically.
 pub(super) fn is_of_broker(topic: &str) -> bool {
     topic.starts_with(SYS_PREFIX) && !topic.starts_with(BRIDGES_PREFIX)
 }
 
-/// A value of the broker, under a topic below [`SYS_PREFIX`].
+/// A broker statistic, published under [`SYS_PREFIX`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SysValue {
     /// Topic Name.
@@ -31,10 +31,10 @@ pub struct SysValue {
 }
 
 impl SysValue {
-    /// As a new Subscription gets it: like a retained message.
+    /// Converts it to a retained message for new subscriptions.
     ///
     /// # Errors
-    /// [`EncodeError`]: topic and text don't fit into a packet.
+    /// [`EncodeError`]: the topic and text do not fit in a packet.
     pub fn to_message(&self) -> Result<Message, EncodeError> {
         Message::new(&self.publish(), Millis::NEVER)
     }
@@ -53,8 +53,8 @@ impl SysValue {
 }
 
 impl Engine {
-    /// Values of the broker have changed: whoever is subscribed to them here, and may, gets them.
-    /// What waits for clients is counted, for the next time.
+    /// Publishes changed values to authorised local subscribers, and updates the output gauges for
+    /// the next report.
     pub fn publish_sys(&mut self, now: Millis, values: &[SysValue]) {
         (self.counters.output_packets, self.counters.output_bytes) = self.connections.waiting();
         for value in values {

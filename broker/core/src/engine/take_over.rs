@@ -1,4 +1,4 @@
-//! Another connection claims a session of this engine.
+//! Session takeover: a new connection claims a client ID that this engine holds.
 
 use super::close::WillFate;
 use super::{Engine, Profile};
@@ -8,8 +8,8 @@ use crate::session::{Delivery, Session, SessionSlot, SessionState, SubscriptionS
 use crate::types::{ClientId, Millis};
 
 impl Engine {
-    /// Takes the client's session out of this engine, for a connection that goes on with it here. `None`
-    /// when there is none to go on with.
+    /// Removes the client's session so that a new local connection can resume it. `None` if there
+    /// is no session to resume.
     pub(super) fn take_over(
         &mut self,
         now: Millis,
@@ -23,8 +23,7 @@ impl Engine {
         Some(state)
     }
 
-    /// Closes the connection that has the Client Identifier here, if any; gives what there is of a
-    /// session to go on with.
+    /// Closes the client's current connection, if any, and returns its resumable session.
     pub(super) fn end_connection_of(
         &mut self,
         now: Millis,
@@ -38,12 +37,12 @@ impl Engine {
             && session.durable.is_none()
             && !session.will.as_ref().is_some_and(|will| is_over && will.delay_seconds == 0)
         {
-            // Mosquitto's clients call their will off by coming back, unless it has no delay and nothing
-            // of the session is gone on with.
+            // In Mosquitto, reconnecting cancels the will, unless it has no delay and the session
+            // is not resumed.
             self.durable.drop_will(session);
         }
-        // It ends with its connection, if it has one. A durable one is the state's: it ends where the
-        // newer connection is attached and says so, not where this one, which may be late, is closed.
+        // An in-memory session ends with its connection. A durable one is discarded by the new
+        // connection's Attach, because this close may be late.
         if clean_start && session.durable.is_none() {
             session.expiry_seconds = 0;
         }
@@ -53,9 +52,9 @@ impl Engine {
             let (id, reason_code) = (connection.id, ReasonCode::SessionTakenOver);
             self.close(now, id, Some(reason_code.into()), WillFate::Published);
         }
-        // Sessions without a future are gone by now, if they had a connection.
+        // A non-persistent session was removed with its connection.
         let slot = self.sessions.slot_of(client_id.as_str())?;
-        // (In Mosquitto's profile one that is over may be waiting with its will.)
+        // In the Mosquitto profile, an ended session may still be awaiting its will delay.
         if is_over && self.sessions.get(slot).is_some_and(|session| session.durable.is_none())
             || clean_start
         {

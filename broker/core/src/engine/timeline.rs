@@ -1,4 +1,4 @@
-//! Writes the timeline: who came, who was refused and who left, each with the cause in words.
+//! Records connects, rejections and disconnects in the connection timeline, with their causes.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -13,31 +13,32 @@ use crate::codec::{PacketType, ReasonCode};
 use crate::timeline::{Entry, cut, shared};
 use crate::types::{ConnectionId, Millis};
 
-/// A client that is not let in, as far as the driver knows it.
+/// The known details of a rejected client.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Applicant<'a> {
-    /// Where it comes from.
+    /// The source address.
     pub address: Option<SocketAddr>,
     /// Its Client Identifier.
     pub client_id: Option<&'a str>,
-    /// The user that it claims to be. It must be no token.
+    /// The claimed username. It must not be a token.
     pub username: Option<&'a str>,
 }
 
 impl Engine {
-    /// The driver says where a connection comes from, before its first [bytes](Self::receive).
+    /// Records a connection's source address. Call it before [`receive`](Self::receive).
     pub fn note_address(&mut self, id: ConnectionId, address: Option<SocketAddr>) {
         self.connections.set_address(id, address);
     }
 
-    /// The address that was [noted](Self::note_address). It is known after the client has gone too.
+    /// The [recorded](Self::note_address) address, which remains available after a disconnect.
     #[must_use]
     pub fn address_of(&self, id: ConnectionId) -> Option<SocketAddr> {
         self.connections.address(id)
     }
 
-    /// Adds a refusal to the timeline. The driver does this for its own, and for each
-    /// [`Effect::Refused`](super::Effect::Refused): it knows which names may be secrets.
+    /// Adds a rejection to the timeline. The driver calls it for its own rejections and for each
+    /// [`Effect::Refused`](super::Effect::Refused), as only it knows which usernames may be
+    /// secrets.
     pub fn note_refused(&mut self, now: Millis, who: Applicant<'_>, reason: Cow<'static, str>) {
         let kept =
             |name: Option<&str>| name.filter(|name| !name.is_empty()).map(cut).map(Arc::from);
@@ -47,7 +48,7 @@ impl Engine {
         self.timeline.record(Entry { client_id, username, ..entry });
     }
 
-    /// Adds an event of a connection, with the names that it has proved.
+    /// Adds a connection event, with the client's authenticated identity.
     pub(super) fn note(
         &mut self,
         now: Millis,
@@ -77,18 +78,18 @@ impl Engine {
         self.timeline.record(entry);
     }
 
-    /// The Network Connection has ended by itself. One without a CONNECT may be a health check.
+    /// Records a lost connection. One without a CONNECT may be a health check.
     pub(super) fn note_lost(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         let reason = match (connection.is_open(), connection.stage.pending()) {
             (true, _) => "the connection was closed or lost without DISCONNECT",
-            (false, Some(_)) => "the client left before its CONNECT was answered",
+            (false, Some(_)) => "the client disconnected before CONNACK",
             (false, None) => return,
         };
         self.note(now, id, ClientEventKind::Disconnected, reason);
     }
 
-    /// The client has sent DISCONNECT.
+    /// Records a DISCONNECT from the client.
     pub(super) fn note_goodbye(&mut self, now: Millis, id: ConnectionId, code: ReasonCode) {
         let reason: Cow<'_, _> = match code {
             ReasonCode::Success => "the client sent DISCONNECT".into(),
@@ -97,19 +98,19 @@ impl Engine {
         self.note(now, id, ClientEventKind::Disconnected, reason);
     }
 
-    /// The broker ends a connection. One that is not open has had its refusal.
+    /// Records a close by the broker. A rejected connection has already been recorded.
     pub(super) fn note_closed(&mut self, now: Millis, id: ConnectionId, fault: Option<Fault>) {
         if !self.connections.get(id).is_some_and(|connection| connection.is_open()) {
             return;
         }
         let reason = match fault {
-            None => "the broker could not store a message or send an answer".into(),
+            None => "the broker could not store a message or send a response".into(),
             Some(Fault::Code(ReasonCode::SessionTakenOver)) => {
-                let reason = "taken over by another connection with this client identifier";
+                let reason = "taken over by another connection with this client ID";
                 return self.note(now, id, ClientEventKind::TakenOver, reason);
             }
             Some(Fault::Code(ReasonCode::KeepAliveTimeout)) => {
-                "the keep-alive ran out: nothing arrived for one and a half intervals".into()
+                "keep-alive timeout: no packet received within 1.5 intervals".into()
             }
             Some(Fault::Code(ReasonCode::ServerShuttingDown)) => {
                 "the broker was drained or shut down".into()

@@ -1,4 +1,4 @@
-//! Time: connect timeout, Keep Alive, will delay, session expiry, and the end of the engine.
+//! Handles the connect timeout, keep alive, will delay, session expiry and draining.
 
 use broker_admin_api::ClientEventKind;
 
@@ -10,11 +10,11 @@ use crate::connection::{PauseReason, Stage};
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
-/// Timers that one call handles. Very many clients may fall silent together.
+/// Maximum timers handled per call, because many clients may time out together.
 pub(super) const TIMERS_PER_CALL_MAX: usize = 1_024;
 
 impl Engine {
-    /// Does what is due at `now`, or a slice of it: the rest is then due a millisecond later.
+    /// Handles one batch of the timers due at `now`. Any others are due a millisecond later.
     pub fn handle_timeout(&mut self, now: Millis) {
         self.take_turns(now);
         for _ in 0..TIMERS_PER_CALL_MAX {
@@ -46,8 +46,8 @@ impl Engine {
         }
     }
 
-    /// When [`handle_timeout`](Self::handle_timeout) is to be called next; may be early, and is
-    /// late only between two slices. Ask again after every pass.
+    /// When to call [`handle_timeout`](Self::handle_timeout) next. It may be early, and is late
+    /// only between two batches. Query it after every event-loop iteration.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let others = [
@@ -82,7 +82,7 @@ impl Engine {
         match connection.stage {
             Stage::Closing => {}
             Stage::AwaitConnect => {
-                self.note(now, id, ClientEventKind::Refused, "no CONNECT came in time");
+                self.note(now, id, ClientEventKind::Refused, "CONNECT timed out");
                 self.close(now, id, None, WillFate::Dropped);
             }
             Stage::Authenticating(_)
@@ -95,7 +95,7 @@ impl Engine {
         }
     }
 
-    /// Ends a wait for quota that is over and a client that is silent for too long.
+    /// Ends an elapsed rate limit pause, and enforces the keep alive.
     fn check_open_connection(&mut self, now: Millis, id: ConnectionId) {
         let Some(connection) = self.connections.get(id) else { return };
         if connection.pauses.contains(PauseReason::RateLimit) {
@@ -113,7 +113,7 @@ impl Engine {
         if deadline > now {
             self.arm_connection(id, deadline);
         } else if connection.is_paused && !self.config.is_output_full(connection.output.len()) {
-            // It is not read, so its silence says nothing.
+            // Input is paused, so silence does not mean that the client is gone.
             self.arm_connection(id, now.plus(patience));
         } else {
             // [MQTT-3.1.2-22]
@@ -132,13 +132,14 @@ impl Engine {
         }
     }
 
-    /// Disconnects every client with 0x8B, or 0x9C where another server is named. Sessions stay, to be taken over.
+    /// Disconnects every client with 0x8B, or 0x9C if a Server Reference is set. Sessions remain
+    /// available for handover.
     pub fn drain(&mut self, now: Millis) {
         self.drain_some(now, usize::MAX);
     }
 
-    /// Disconnects at most so many clients as [`drain`](Self::drain) does, so that a driver can pace their return
-    /// elsewhere. Gives how many it were: fewer than `clients_max` means that nobody is left.
+    /// Like [`drain`](Self::drain) for up to `clients_max` clients, so that the driver can spread
+    /// out reconnects. Returns the number disconnected; fewer than `clients_max` means done.
     pub fn drain_some(&mut self, now: Millis, clients_max: usize) -> usize {
         let ids = self.connections.not_closing(clients_max);
         ids.iter().for_each(|&id| self.send_away(now, id));

@@ -1,7 +1,7 @@
-//! When connections and sessions want to be looked at. Pure.
+//! The timer heap for connections and sessions. Pure.
 //!
-//! Coarse and lazy: each connection and session remembers the time of its one valid entry; what
-//! was postponed meanwhile is found out when the entry comes up. No message touches the timers.
+//! Timers are coarse and lazy: each owner stores the time of its one valid entry, and a postponed
+//! deadline is detected when that entry fires. Messages never touch the heap.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,19 +9,19 @@ use std::collections::BinaryHeap;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
-/// Whose timer it is.
+/// The owner of a timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TimerKey {
     /// Connect timeout or Keep Alive.
     Connection(ConnectionId),
-    /// Will delay or session expiry; the session's serial number tells it from later ones.
+    /// Will delay or session expiry. The serial number detects slot reuse.
     Session(SessionSlot, u32),
 }
 
-/// Entries by time, outdated ones among them.
+/// Timer entries ordered by deadline, including stale ones.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    /// The end of the pause after a slice of due timers. The sockets have their turn in it.
+    /// The end of the pause between timer batches, during which sockets are serviced.
     pub(super) paused_until: Millis,
     heap: BinaryHeap<Reverse<(Millis, TimerKey)>>,
     compact_at: usize,
@@ -31,8 +31,7 @@ pub(super) struct Timers {
 const COMPACT_MIN: usize = 4096;
 
 impl Timers {
-    /// Adds an entry. `armed` is where its owner remembers the time of its valid entry: one that
-    /// is due as early already makes a new one unnecessary.
+    /// Adds an entry unless the owner's current one, whose time is in `armed`, fires no later.
     pub(super) fn arm(&mut self, key: TimerKey, at: Millis, armed: &mut Millis) {
         if at < *armed {
             *armed = at;

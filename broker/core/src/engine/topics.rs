@@ -1,4 +1,4 @@
-//! Topics that the configuration puts in place of clients' own, and Subscriptions that it makes.
+//! Topic rewrites and automatic subscriptions.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use crate::session::{RetainedCursor, SessionSlot, Subscription, SubscriptionStat
 use crate::topic::{LEVELS_MAX, RewriteAction, TopicFilter, rewrite};
 use crate::types::Millis;
 
-/// A Subscription that every client is given at CONNECT which has the right to it.
+/// A subscription added at CONNECT for every client that is authorised for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AutoSubscription {
-    /// Topic Filter, with `%c` for the Client Identifier and `%u` for the user name.
+    /// Topic Filter, with `%c` for the client ID and `%u` for the username.
     pub filter: Arc<str>,
-    /// Its options; retained messages are sent when it is made.
+    /// The subscription options. Retained messages are sent when it is added.
     pub options: SubscriptionOptions,
 }
 
 impl AutoSubscription {
-    /// The filter for one client; `None` for one without user name where that is asked for, and
-    /// where a name would add wildcards.
+    /// Expands the filter for a client. `None` if a required username is missing, or if a
+    /// substituted value contains wildcards.
     fn filter_for(&self, client_id: &str, username: Option<&str>) -> Option<String> {
         let mut text = self.filter.to_string();
         for (place, name) in [("%c", Some(client_id)), ("%u", username)] {
@@ -37,7 +37,7 @@ impl AutoSubscription {
 }
 
 impl Engine {
-    /// The Subscriptions that a client is given: those it has the right to.
+    /// The automatic subscriptions that a client is authorised for.
     pub(super) fn auto_subscriptions_of(
         &self,
         options: &ListenerMqtt,
@@ -60,8 +60,7 @@ impl Engine {
         given.collect()
     }
 
-    /// A durable session was given its Subscriptions by the state: retained messages follow if it
-    /// is a new one.
+    /// Starts retained delivery for a durable session's automatic subscriptions, if it is new.
     pub(super) fn begin_auto_subscriptions(
         &mut self,
         now: Millis,
@@ -94,7 +93,7 @@ impl Engine {
         }
     }
 
-    /// Makes the Subscriptions that every client is given, but for those that its session has.
+    /// Adds the automatic subscriptions that the session does not have yet.
     pub(super) fn auto_subscribe(&mut self, now: Millis, slot: SessionSlot) {
         for at in 0..self.config.auto_subscriptions.len() {
             let AutoSubscription { options, .. } = self.config.auto_subscriptions[at];
@@ -110,7 +109,7 @@ impl Engine {
                 .filter(is_new);
             let Some(filter) = own else { continue };
             let filter = SubscribeFilter { filter: &filter, options };
-            // Who has no right to it goes without.
+            // Unauthorised subscriptions are skipped.
             let cursor = match self.subscribe_one(now, slot, &filter, None) {
                 Ok(added) => added.cursor(),
                 Err(_) => None,
@@ -121,13 +120,12 @@ impl Engine {
 }
 
 impl EngineConfig {
-    /// The topic to publish to in place of this one. (Of a `$delayed` topic the real one is asked
-    /// for.)
+    /// The rewritten topic, if a rule matches. For `$delayed`, pass the real topic.
     pub(super) fn rewritten_topic(&self, topic: &str) -> Option<String> {
         rewrite(&self.rewrites, RewriteAction::Publish, topic)
     }
 
-    /// The filter to subscribe to in place of the one that a client names.
+    /// A client's filter after the mount point and rewrites, if they change it.
     pub(super) fn own_filter(&self, options: &ListenerMqtt, text: &str) -> Option<String> {
         match options.mounted_filter(text) {
             None => self.rewritten_filter(text),
@@ -135,7 +133,7 @@ impl EngineConfig {
         }
     }
 
-    /// The filter that a rule puts in place of this one; a share name stays.
+    /// The rewritten filter, if a rule matches. A share name is preserved.
     fn rewritten_filter(&self, text: &str) -> Option<String> {
         if self.rewrites.is_empty() {
             return None;

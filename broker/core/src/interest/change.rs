@@ -1,4 +1,4 @@
-//! Who wants to hear what, as engines and their driver tell each other. Pure data.
+//! Subscription interest changes exchanged between engines and their driver. Pure data.
 
 use std::sync::Arc;
 
@@ -6,32 +6,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::NodeId;
 
-/// Numbers one engine's interest changes: 1, 2, 3 and so on without a gap.
+/// The sequence number of an engine's interest changes, consecutive from 1.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InterestSeq(pub u64);
 
-/// A change of the set of filters that an engine's sessions hold.
+/// A change to the set of filters that an engine's sessions subscribe to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InterestChange {
     /// First subscription to the filter.
     Added(Arc<str>),
-    /// The last one ended.
+    /// The last subscription to the filter was removed.
     Removed(Arc<str>),
-    /// The sessions that share a Subscription have come to be these many.
+    /// A shared subscription's member counts have changed.
     Shared {
         /// The whole Topic Filter, `$share/` and the share name included.
         filter: Arc<str>,
-        /// How many they are now; none ends the Subscription.
+        /// The new counts. Zero removes the subscription.
         members: SharedMembers,
     },
-    /// As `Added`, but all who subscribed to the filter get messages of QoS 1 and 2 from the
-    /// replicated state: only those of QoS 0 are to be forwarded. Each of the two replaces the
-    /// other.
+    /// Like `Added`, but only QoS 0 is forwarded, since all subscribers receive QoS 1 and 2 from
+    /// the replicated state. The two variants replace each other.
     AddedQoS0(Arc<str>),
 }
 
 impl InterestChange {
-    /// The filter that it is about.
+    /// The affected filter.
     #[must_use]
     pub fn filter(&self) -> &str {
         let (Self::Added(filter)
@@ -41,8 +40,8 @@ impl InterestChange {
         filter
     }
 
-    /// The change as others take it in: of the worker or node that they know as `destination`;
-    /// `node` names it when it is another node.
+    /// Converts the change for receivers that address its origin as `destination`. `node` is set if
+    /// the origin is another node.
     #[must_use]
     pub fn at(self, destination: Destination, node: Option<NodeId>) -> RemoteInterest {
         match self {
@@ -59,25 +58,25 @@ impl InterestChange {
 /// How many sessions of one engine or node share a Subscription.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedMembers {
-    /// Those whose clients are connected.
+    /// Connected members.
     pub connected: u32,
-    /// Those that wait for their clients.
+    /// Offline members.
     pub offline: u32,
-    /// Those of the connected ones that get messages of QoS 1 and 2 from the replicated state.
+    /// Connected members that receive QoS 1 and 2 messages from the replicated state.
     pub served_by_state: u32,
 }
 
 impl SharedMembers {
-    /// Nobody.
+    /// No members.
     pub const NONE: Self = Self { connected: 0, offline: 0, served_by_state: 0 };
 
-    /// Those connected ones that get messages of QoS 1 and 2 from engines.
+    /// Connected members that receive QoS 1 and 2 messages from engines.
     #[must_use]
     pub const fn live(self) -> u32 {
         self.connected.saturating_sub(self.served_by_state)
     }
 
-    /// All kinds of both.
+    /// The field-wise sum.
     #[must_use]
     pub const fn plus(self, other: Self) -> Self {
         Self {
@@ -95,7 +94,7 @@ impl SharedMembers {
 pub struct Destination(u8);
 
 impl Destination {
-    /// How many destinations there can be.
+    /// Maximum number of destinations.
     pub const COUNT: usize = 64;
 
     /// The destination with this number, or `None` from 64 on.
@@ -117,16 +116,16 @@ impl Destination {
     }
 }
 
-/// What another worker or node wants to hear.
+/// A change in another worker's or node's subscription interest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RemoteInterest {
     /// It has a subscription to the filter.
     Added(Destination, Arc<str>),
-    /// As `Added`, for messages of QoS 0 alone.
+    /// Like `Added`, for QoS 0 messages only.
     AddedQoS0(Destination, Arc<str>),
-    /// It has none any more.
+    /// It no longer subscribes to the filter.
     Removed(Destination, Arc<str>),
-    /// The sessions there that share a Subscription have come to be these many.
+    /// Its member counts for a shared subscription have changed.
     Shared {
         /// The worker or node.
         destination: Destination,
@@ -134,16 +133,16 @@ pub enum RemoteInterest {
         node: Option<NodeId>,
         /// The whole Topic Filter, `$share/` and the share name included.
         filter: Arc<str>,
-        /// How many they are now; with none the Subscription has ended there.
+        /// The new counts. Zero removes the subscription there.
         members: SharedMembers,
     },
-    /// It can't be reached for now: others of a group get what it could get.
+    /// It is temporarily unreachable, so other group members receive its share.
     SharedCleared(Destination),
-    /// It is gone.
+    /// The destination was removed.
     Cleared(Destination),
-    /// Whether its filters are known only in part, so that it is to get every message.
+    /// Whether its filter set is incomplete, so that it must receive every message.
     Unknown(Destination, bool),
-    /// More filters have changed than are worth naming.
+    /// Too many filters have changed to list them.
     Many,
 }
 

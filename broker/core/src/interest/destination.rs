@@ -1,4 +1,4 @@
-//! Numbers for peer nodes as forward destinations. Pure.
+//! Allocation of forwarding destination numbers to peer nodes. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::types::NodeId;
 pub(super) struct Destinations {
     first: u8,
     by_node: BTreeMap<NodeId, Destination>,
-    /// Numbers that a worker may still use for the node before, until it has applied the update.
+    /// Numbers that workers may still use for the previous node until they apply the update.
     retiring: Vec<(u64, Destination)>,
 }
 
@@ -19,7 +19,7 @@ impl Destinations {
         Self { first, by_node: BTreeMap::new(), retiring: Vec::new() }
     }
 
-    /// The node's number, given now if it has none; `None` when all are taken.
+    /// Returns the node's number, allocating one if needed; `None` if all are in use.
     pub(super) fn assign(&mut self, node: NodeId) -> Option<Destination> {
         if let Some(known) = self.by_node.get(&node) {
             return Some(*known);
@@ -42,7 +42,7 @@ impl Destinations {
         self.by_node.iter().find(|(_, known)| **known == destination).map(|(node, _)| *node)
     }
 
-    /// Takes the node's number back once all workers have applied `update`.
+    /// Frees the node's number once all workers have applied `update`.
     pub(super) fn retire(&mut self, node: NodeId, update: u64) {
         if let Some(destination) = self.by_node.remove(&node) {
             self.retiring.push((update, destination));

@@ -1,4 +1,4 @@
-//! The exchange, case by case.
+//! Unit tests for the interest exchange.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Groups of Shared Subscriptions that this node's workers have members of. Pure.
+//! Shared subscription membership across this node's workers. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -18,7 +18,7 @@ pub(super) struct NodeGroups {
 
 #[derive(Debug, Default)]
 struct Group {
-    /// Sorted by worker; nobody is left out.
+    /// Sorted by worker, omitting those without members.
     workers: Vec<(WorkerIndex, SharedMembers)>,
     stuck_to: Option<WorkerIndex>,
 }
@@ -61,7 +61,7 @@ impl NodeGroups {
         self.groups.len()
     }
 
-    /// Notes a worker's members; gives all members of the node if they have come to be others.
+    /// Updates a worker's member counts. Returns the node's totals if they changed.
     pub(super) fn set(
         &mut self,
         worker: WorkerIndex,
@@ -84,8 +84,8 @@ impl NodeGroups {
         (after != before).then_some(after)
     }
 
-    /// The worker for a message that a peer sends for the member at this position: one with
-    /// connected members if there is any, and the position among its own.
+    /// Maps a member's position on this node to a worker and a position there, preferring connected
+    /// members.
     pub(super) fn member(
         &mut self,
         filter: &str,

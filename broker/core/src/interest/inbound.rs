@@ -1,4 +1,4 @@
-//! The filters of the peers, as they tell them. Pure.
+//! The receiving side of the interest protocol: peers' filter snapshots and deltas. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,7 +8,7 @@ use super::known::Known;
 use crate::interest::{InterestChange, SharedMembers};
 use crate::types::{Millis, NodeId};
 
-/// What each peer wants.
+/// The subscription interest of each peer.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     peers: BTreeMap<NodeId, Peer>,
@@ -20,33 +20,33 @@ struct Peer {
     epoch: u64,
     stage: Stage,
     known: Known,
-    /// Whether it has ended a snapshot since it was last gone.
+    /// Whether the peer has completed a snapshot since it last timed out.
     has_told: bool,
-    /// When the filters go, unless the peer is heard before.
+    /// When the filters expire, unless the peer sends a message first.
     gone_at: Option<Millis>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
-    /// It was never heard, or has been silent for too long.
+    /// The peer has sent nothing yet, or has timed out.
     #[default]
     Gone,
-    /// So many parts of the epoch's snapshot have come.
+    /// Number of snapshot parts received in this epoch.
     Parts(u64),
-    /// The snapshot is complete, and the set is in this state.
+    /// The snapshot is complete, and the set is at this sequence number.
     Complete(u64),
 }
 
-/// What a message of a peer comes to.
+/// The result of processing a peer's message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Heard {
     /// These changes bring the tables to the peer's state `seq`.
     Changed { seq: u64, changes: Vec<InterestChange> },
     /// These changes are a part of the set, and more will come.
     Part { changes: Vec<InterestChange> },
-    /// Nothing that counts any more.
+    /// The message is stale.
     Nothing,
-    /// Something was missed.
+    /// An earlier message was lost.
     Missed,
 }
 
@@ -61,7 +61,7 @@ pub(super) struct SnapshotPart {
 }
 
 impl Inbound {
-    /// Takes a part in. The last one also sweeps the first `slice` filters.
+    /// Applies a snapshot part. The last part also scans the first `slice` filters for stale ones.
     pub(super) fn snapshot(&mut self, node: NodeId, part: SnapshotPart, slice: usize) -> Heard {
         let SnapshotPart { epoch, seq, first, last, mut changes } = part;
         let peer = self.peers.entry(node).or_default();
@@ -104,7 +104,7 @@ impl Inbound {
         Heard::Changed { seq, changes }
     }
 
-    /// The peer can't be heard any more.
+    /// Starts the grace period of a disconnected peer.
     pub(super) fn silent(&mut self, node: NodeId, gone_at: Millis) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.gone_at = Some(gone_at);
@@ -115,12 +115,12 @@ impl Inbound {
         self.peers.values().filter_map(|peer| peer.gone_at).min()
     }
 
-    /// Makes all filters stale of the peers whose time is over; gives the peers.
+    /// Marks the filters of timed-out peers as stale, and returns those peers.
     pub(super) fn take_gone(&mut self, now: Millis) -> Vec<NodeId> {
         let mut gone = Vec::new();
         for (node, peer) in &mut self.peers {
             if peer.gone_at.take_if(|at| *at <= now).is_some() {
-                // The epoch stays known, so that what is still on its way from before is ignored.
+                // Keep the epoch, so that older messages still in flight are ignored.
                 (peer.stage, peer.has_told) = (Stage::Gone, false);
                 peer.known.begin_round();
                 peer.known.end_round();
@@ -135,7 +135,7 @@ impl Inbound {
         self.peers.iter().find(|(_, peer)| peer.known.is_sweeping()).map(|(node, _)| *node)
     }
 
-    /// Looks at the peer's next `slice` filters. Gives the stale ones, and whether the sweep is over.
+    /// Scans the peer's next `slice` filters. Returns the stale ones, and whether the scan is done.
     pub(super) fn sweep(&mut self, node: NodeId, slice: usize) -> (Vec<InterestChange>, bool) {
         let Some(peer) = self.peers.get_mut(&node) else { return (Vec::new(), true) };
         (peer.known.sweep(slice), !peer.known.is_sweeping())
@@ -145,25 +145,25 @@ impl Inbound {
         self.peers.get(&node).is_none_or(|peer| peer.stage == Stage::Gone)
     }
 
-    /// The epoch in which the peer has told its whole set, if it has.
+    /// The epoch of the peer's snapshot, if it is complete.
     pub(super) fn complete_epoch(&self, node: NodeId) -> Option<u64> {
         let peer = self.peers.get(&node)?;
         matches!(peer.stage, Stage::Complete(_)).then_some(peer.epoch)
     }
 
-    /// The epoch of the snapshot that the peer is telling, and how many parts have come.
+    /// The epoch of the snapshot in progress, and the number of parts received.
     pub(super) fn parts(&self, node: NodeId) -> Option<(u64, u64)> {
         let peer = self.peers.get(&node)?;
         let Stage::Parts(parts) = peer.stage else { return None };
         Some((peer.epoch, parts))
     }
 
-    /// Whether the peer has told a part of its set, and no earlier set stands in meanwhile.
+    /// Whether the peer's snapshot is incomplete, with no earlier set to use meanwhile.
     pub(super) fn is_partial(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| !peer.has_told) && self.parts(node).is_some()
     }
 
-    /// The filters that a peer wants now, and of which it wants messages of QoS 0 alone.
+    /// A peer's current filters, each with its QoS 0-only flag.
     pub(super) fn filters(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, bool)> {
         self.peers.get(&node).into_iter().flat_map(|peer| peer.known.filters())
     }

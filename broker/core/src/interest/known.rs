@@ -1,7 +1,7 @@
-//! What one peer wants, as it has told. Pure.
+//! The filters and groups that one peer has advertised. Pure.
 //!
-//! A new snapshot begins a round, and is entered over the old set. What the round has not named is stale
-//! at its end, and is swept out in slices.
+//! Each snapshot starts a round and is merged into the old set. Entries that the round omits become
+//! stale when it ends, and are removed in batches.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,12 +12,12 @@ use crate::interest::{InterestChange, SharedMembers};
 /// A set of filters, and the members of groups.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    /// Whether messages of QoS 0 alone are wanted, and the last round that named the filter.
+    /// Each filter's QoS 0-only flag, and the last round that included it.
     filters: BTreeMap<Arc<str>, (bool, u32)>,
-    /// Nobody is left out.
+    /// Omits groups without members.
     groups: BTreeMap<Arc<str>, (SharedMembers, u32)>,
     round: u32,
-    /// Where the sweep goes on.
+    /// The cursor of the cleanup scan.
     sweep: Option<Bound<Arc<str>>>,
 }
 
@@ -31,7 +31,7 @@ impl Known {
         self.sweep = None;
     }
 
-    /// Takes a change in; false if it was known already.
+    /// Applies a change. Returns false if it is redundant.
     pub(super) fn apply(&mut self, change: &InterestChange) -> bool {
         match change {
             InterestChange::Added(filter) | InterestChange::AddedQoS0(filter) => {
@@ -50,7 +50,7 @@ impl Known {
         }
     }
 
-    /// Ends the round and begins the sweep; gives the ends of the stale groups.
+    /// Ends the round and starts the cleanup scan. Returns removals for the stale groups.
     pub(super) fn end_round(&mut self) -> Vec<InterestChange> {
         self.sweep = Some(Bound::Unbounded);
         let stale = self.groups.extract_if(.., |_, (_, round)| *round != self.round);
@@ -62,7 +62,7 @@ impl Known {
         self.sweep.is_some()
     }
 
-    /// Looks at the next `count` filters; removes and gives the stale ones.
+    /// Scans the next `count` filters, removing and returning the stale ones.
     pub(super) fn sweep(&mut self, count: usize) -> Vec<InterestChange> {
         let Some(from) = self.sweep.take() else { return Vec::new() };
         let next = self.filters.range((from.clone(), Bound::Unbounded)).nth(count);
@@ -73,7 +73,7 @@ impl Known {
         stale.map(|(filter, _)| InterestChange::Removed(filter)).collect()
     }
 
-    /// The filters, and of which messages of QoS 0 alone are wanted.
+    /// The filters, each with its QoS 0-only flag.
     pub(super) fn filters(&self) -> impl Iterator<Item = (&Arc<str>, bool)> {
         self.filters.iter().map(|(filter, (is_qos0, _))| (filter, *is_qos0))
     }

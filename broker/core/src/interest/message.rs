@@ -1,4 +1,4 @@
-//! What nodes say to each other about interest. Pure data.
+//! The peer messages of the subscription interest protocol. Pure data.
 
 use std::sync::Arc;
 
@@ -6,57 +6,57 @@ use serde::{Deserialize, Serialize};
 
 use crate::interest::{InterestChange, SharedMembers};
 
-/// From node to node. Epochs of one sender rise, also over its restarts; a receiver ignores what
-/// is of an earlier epoch than it knows.
+/// A message between nodes. A sender's epochs increase, even across restarts, and receivers ignore
+/// messages from older epochs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InterestMessage {
-    /// A part of the sender's whole set.
+    /// A part of the sender's full filter set.
     Snapshot {
         /// The link's epoch.
         epoch: u64,
-        /// The state that the set is of; changes from the next number on follow.
+        /// The snapshot's sequence number. Deltas continue from the next one.
         seq: u64,
-        /// Starts the set.
+        /// Marks the first part.
         first: bool,
-        /// Ends it; it replaces what the receiver knew.
+        /// Marks the last part. The snapshot replaces the receiver's previous set.
         last: bool,
-        /// This part.
+        /// The filters in this part.
         filters: Vec<Arc<str>>,
-        /// This part of those of which messages of QoS 0 alone are wanted.
+        /// The QoS 0-only filters in this part.
         filters_qos0: Vec<Arc<str>>,
-        /// This part of the groups that share a Subscription, with their members.
+        /// The shared subscription groups in this part, with their member counts.
         groups: Vec<(Arc<str>, SharedMembers)>,
     },
     /// The sender's set has changed.
     Delta {
         /// The link's epoch.
         epoch: u64,
-        /// One above that of the message before.
+        /// The previous message's sequence number plus one.
         seq: u64,
-        /// What changed.
+        /// The changes.
         changes: Vec<InterestChange>,
     },
     /// Every worker of the sender routes by the receiver's set as of `seq`.
     Acknowledge {
         /// The receiver's epoch.
         epoch: u64,
-        /// The state reached.
+        /// The acknowledged sequence number.
         seq: u64,
     },
-    /// Something of this epoch was missed: the set is wanted anew.
+    /// Requests a new snapshot, because a message of this epoch was lost.
     Resync {
         /// The receiver's epoch.
         epoch: u64,
     },
-    /// The sender has taken so many parts of the receiver's snapshot. Only for a peer that knows
-    /// [`Feature::PacedFilters`](crate::cluster_state::Feature::PacedFilters), like `CaughtUp`.
+    /// Acknowledges snapshot parts. Like `CaughtUp`, sent only to peers that support
+    /// [`Feature::PacedFilters`](crate::cluster_state::Feature::PacedFilters).
     Taken {
         /// The receiver's epoch.
         epoch: u64,
-        /// All parts so far.
+        /// Total parts received.
         parts: u64,
     },
-    /// A snapshot of several parts is over, and so are the changes that waited behind it.
+    /// A multi-part snapshot and the changes buffered during it have all been sent.
     CaughtUp {
         /// The link's epoch.
         epoch: u64,

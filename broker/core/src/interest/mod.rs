@@ -1,26 +1,24 @@
-//! Who wants to hear what: a node's filters told to its peers and workers, and theirs told to it.
+//! Subscription interest: propagation of topic filters between workers and nodes.
 //!
-//! Layer: above the engine's vocabulary, below the hub. Pure: messages and times come in, messages
-//! and updates go out; the hub carries them.
+//! Pure: takes messages and times, and returns messages and updates for the hub to deliver.
 //!
-//! A node is the only authority on the filters of its own sessions. It tells each peer all of them
-//! when their link comes up (a snapshot, under a new epoch) and what changes from then on. The
-//! peer acknowledges once every worker of its own has the change in its routing table. A change
-//! that a worker made is confirmed, and its SUBACK may leave, when all other workers of the node
-//! and all live peers have it; a peer that has not acknowledged within
-//! [`ACKNOWLEDGE_MILLIS_MAX`] counts as gone until it has caught up.
+//! Each node is authoritative for its own sessions' filters. When a link comes up, it sends the
+//! peer a snapshot under a new epoch, followed by deltas. The peer acknowledges a change once all
+//! its workers route by it. The change is confirmed, and its SUBACK may be sent, when all other
+//! local workers and all live peers have applied it. A peer that does not acknowledge within
+//! [`ACKNOWLEDGE_MILLIS_MAX`] is not awaited until it catches up.
 //!
-//! The filters of all workers and peers stand in one [`FilterTable`]. An update tells a worker only which
-//! of its cached routes are outdated.
+//! One [`FilterTable`] contains the filters of all workers and peers. An update only invalidates a
+//! worker's cached routes.
 //!
-//! No step handles more than about [`SLICE_FILTERS_MAX`] filters. A larger set travels in parts, and its
-//! receiver forwards every message to the sender until it knows the set.
+//! A batch has at most about [`SLICE_FILTERS_MAX`] filters. Larger sets are sent in parts, and the
+//! receiver forwards every message to the sender until the set is complete.
 //!
-//! Of a group that shares a Subscription others are told how many members it has. A peer that can't
-//! be reached has none: others of the group get what it could get.
+//! Shared subscription groups are advertised with their member counts. An unreachable peer counts
+//! as having no members, so other members receive its share.
 //!
-//! What a peer wanted is kept for [`GRACE_MILLIS`] after its link broke, so that a link that comes
-//! back finds messages routed as before.
+//! A peer's filters remain for [`GRACE_MILLIS`] after its link fails, so that routing is unchanged
+//! if it reconnects.
 
 mod change;
 mod destination;
@@ -51,18 +49,17 @@ pub use table::{FilterTable, Wanting};
 /// Longest wait for a peer's acknowledgement, in milliseconds.
 pub const ACKNOWLEDGE_MILLIS_MAX: u64 = 1_000;
 
-/// How long a peer's filters are kept after it can't change them any more, in milliseconds.
+/// How long a disconnected peer's filters remain, in milliseconds.
 pub const GRACE_MILLIS: u64 = 5_000;
 
-/// Bytes of filters after which a message is cut, so that it stays far below a frame's limit.
+/// Soft limit on filter bytes per message, which keeps it well below the frame limit.
 pub const MESSAGE_BYTES_SOFT_MAX: usize = 256 * 1024;
 
-/// Filters that one step tells, enters or sweeps.
+/// Maximum filters sent, applied or scanned per batch.
 pub const SLICE_FILTERS_MAX: usize = 2_048;
 
-/// Parts of a snapshot that a peer may not have taken yet. Raft's heartbeats wait behind them on the link.
+/// Maximum unacknowledged snapshot parts. Raft heartbeats queue behind them on the link.
 const PARTS_IN_FLIGHT_MAX: u64 = 4;
 
-/// Changed filters that a cached route is checked against. After more changes it is made anew, which costs
-/// as much.
+/// Maximum changed filters to check a cached route against. Beyond this, rebuilding is as cheap.
 pub(crate) const CHANGES_CHECKED_MAX: usize = 64;

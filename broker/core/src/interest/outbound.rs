@@ -1,4 +1,4 @@
-//! This node's own filters, and how far each peer knows them. Pure.
+//! The sending side of the interest protocol: local filters and each peer's progress. Pure.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -33,12 +33,12 @@ type WorkerSet = u64;
 #[derive(Debug, Default)]
 struct Holders {
     all: WorkerSet,
-    /// Those that want more than messages of QoS 0.
+    /// The workers that also need QoS 1 and 2 messages.
     above_qos0: WorkerSet,
 }
 
 impl Holders {
-    /// What the node as a whole wants of the filter.
+    /// The node's combined interest in the filter.
     fn change(&self, filter: &Arc<str>) -> InterestChange {
         let filter = Arc::clone(filter);
         match self {
@@ -55,9 +55,9 @@ struct Peer {
     acknowledged: Option<u64>,
     /// Whether confirmations wait for it.
     is_awaited: bool,
-    /// Whether it answers each part of a snapshot.
+    /// Whether the peer acknowledges each snapshot part.
     is_paced: bool,
-    /// Until it has been sent the snapshot, and the changes behind it.
+    /// Present until the snapshot and its buffered changes are sent.
     telling: Option<Telling>,
 }
 
@@ -101,7 +101,7 @@ impl Outbound {
         self.by_worker[(worker.0 & 63) as usize] > 0
     }
 
-    /// Takes a worker's changes in; gives the messages for every linked peer.
+    /// Applies a worker's changes, and returns the messages for each connected peer.
     pub(super) fn change(
         &mut self,
         worker: WorkerIndex,
@@ -125,7 +125,7 @@ impl Outbound {
         messages
     }
 
-    /// The link to a peer is up: gives the first part of the snapshot.
+    /// Registers a connected peer, and returns the first snapshot part.
     pub(super) fn link_up(&mut self, node: NodeId, is_paced: bool) -> Vec<InterestMessage> {
         let is_awaited = self.peers.get(&node).is_none_or(|peer| peer.is_awaited);
         let peer = Peer { epoch: 0, acknowledged: None, is_awaited, is_paced, telling: None };
@@ -133,7 +133,7 @@ impl Outbound {
         self.snapshot(node)
     }
 
-    /// Begins a snapshot under a new epoch; gives its first part.
+    /// Starts a snapshot under a new epoch, and returns its first part.
     pub(super) fn snapshot(&mut self, node: NodeId) -> Vec<InterestMessage> {
         if let Some(peer) = self.peers.get_mut(&node) {
             self.last_epoch += 1;
@@ -149,7 +149,7 @@ impl Outbound {
         self.peers.iter().filter(move |(_, peer)| is_ready(peer)).map(|(node, _)| *node)
     }
 
-    /// The next slice of a peer's snapshot, or of the changes behind it.
+    /// The next batch of a peer's snapshot, or of the buffered changes.
     pub(super) fn tell_more(&mut self, node: NodeId) -> Vec<InterestMessage> {
         let telling = self.peers.get_mut(&node).and_then(|peer| peer.telling.take());
         let Some(mut telling) = telling else { return Vec::new() };
@@ -165,7 +165,7 @@ impl Outbound {
         messages
     }
 
-    /// A peer has taken so many parts of the snapshot of this epoch.
+    /// Records that a peer has acknowledged `parts` snapshot parts in this epoch.
     pub(super) fn taken(&mut self, node: NodeId, epoch: u64, parts: u64) {
         let peer = self.peers.get_mut(&node).filter(|peer| peer.epoch == epoch);
         if let Some(telling) = peer.and_then(|peer| peer.telling.as_mut()) {
@@ -173,7 +173,7 @@ impl Outbound {
         }
     }
 
-    /// Whether the peer can be reached, and knows [`InterestMessage::Taken`].
+    /// Whether the peer is reachable and supports [`InterestMessage::Taken`].
     pub(super) fn is_paced(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.is_paced)
     }
@@ -182,12 +182,12 @@ impl Outbound {
         self.peers.remove(&node);
     }
 
-    /// Whether `epoch` is the one that the peer is told under now.
+    /// Whether `epoch` is the current epoch for this peer.
     pub(super) fn is_current(&self, node: NodeId, epoch: u64) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.epoch == epoch)
     }
 
-    /// A peer knows everything up to `seq`. One that was given up counts again once it knows all.
+    /// Records an acknowledgement up to `seq`. A timed-out peer is awaited again once caught up.
     pub(super) fn acknowledged(&mut self, node: NodeId, epoch: u64, seq: u64) {
         let newest = self.seq;
         if let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.epoch == epoch) {
@@ -196,12 +196,12 @@ impl Outbound {
         }
     }
 
-    /// Whether every peer that counts knows everything up to `seq`.
+    /// Whether every awaited peer has acknowledged `seq`.
     pub(super) fn is_known(&self, seq: u64) -> bool {
         self.peers.values().all(|peer| !peer.is_awaited || peer.acknowledged >= Some(seq))
     }
 
-    /// Stops waiting for the peers that don't know `seq`; gives them.
+    /// Stops waiting for the peers that have not acknowledged `seq`, and returns them.
     pub(super) fn give_up(&mut self, seq: u64) -> Vec<NodeId> {
         let mut given_up = Vec::new();
         for (node, peer) in &mut self.peers {
@@ -213,7 +213,7 @@ impl Outbound {
         given_up
     }
 
-    /// Takes one change in; gives what of the node's has changed by it.
+    /// Applies a worker's change, and returns the resulting node-level change.
     fn apply(&mut self, worker: WorkerIndex, change: &InterestChange) -> Option<InterestChange> {
         let number = usize::from(worker.0 & 63);
         let bit: WorkerSet = 1 << number;

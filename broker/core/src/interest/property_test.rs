@@ -1,4 +1,4 @@
-//! Interest under any order of changes, broken links and slow workers.
+//! Property tests for interest under arbitrary changes, link failures and slow workers.
 
 use proptest::prelude::*;
 

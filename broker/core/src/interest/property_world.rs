@@ -1,4 +1,4 @@
-//! Nodes with their workers, and the wires between them: what the properties of interest are about.
+//! Simulated nodes, workers and links for the interest property tests.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use crate::types::{Millis, NodeId};
 pub(super) const NODES: u64 = 3;
 pub(super) const WORKERS: u8 = 2;
 pub(super) const FILTERS: usize = 4;
-/// A node of an earlier version, which doesn't answer the parts of a snapshot.
+/// A node of an older version, which does not acknowledge snapshot parts.
 const OLD: NodeId = NodeId(2);
 const FIRST_PEER: u8 = 32;
 
-/// What is wanted of a filter.
+/// The level of interest in a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Wanted {
     QoS0,
@@ -48,7 +48,7 @@ impl Wants {
         }
     }
 
-    /// Whether everything of it is heard where `other` is known.
+    /// Whether `other` covers all of this interest.
     pub(super) fn is_heard_by(&self, other: &Self) -> bool {
         self.filters.iter().all(|(filter, wanted)| other.filters.get(filter) >= Some(wanted))
             && self.groups.keys().all(|group| other.groups.contains_key(group))
@@ -58,11 +58,11 @@ impl Wants {
 #[derive(Default)]
 pub(super) struct Worker {
     inbox: VecDeque<(u64, Arc<[RemoteInterest]>)>,
-    /// What it routes to others, by a cache that forgets only what an update names.
+    /// The worker's cached routes, invalidated only by updates.
     pub(super) table: BTreeMap<Destination, Wants>,
-    /// Those that it sends everything to.
+    /// Destinations that receive every message.
     pub(super) unknown: BTreeSet<Destination>,
-    /// What its own sessions want.
+    /// The interest of its own sessions.
     pub(super) own: Wants,
     pub(super) seq: u64,
     pub(super) confirmed: u64,
@@ -117,7 +117,7 @@ pub(super) struct World {
     pub(super) nodes: BTreeMap<NodeId, Node>,
     wires: BTreeMap<(NodeId, NodeId), VecDeque<InterestMessage>>,
     broken: BTreeSet<(NodeId, NodeId)>,
-    /// Whether a change may be confirmed although not everyone knows it.
+    /// Whether a change may be confirmed without all acknowledgements.
     pub(super) may_give_up: bool,
 }
 
@@ -184,8 +184,8 @@ impl World {
         }
     }
 
-    /// What a worker's sessions want at the moment of the confirmation of their last change is
-    /// known to every other worker of every node that can be reached.
+    /// Checks that, once a worker's last change is confirmed, all other workers on reachable nodes
+    /// route by its interest.
     pub(super) fn check_confirmation(&self, id: NodeId, worker: WorkerIndex, seq: InterestSeq) {
         let confirmed = &self.nodes[&id].workers[usize::from(worker.0)];
         assert!(seq.0 > confirmed.confirmed, "confirmed twice or out of order");
@@ -345,7 +345,7 @@ impl World {
         }
     }
 
-    /// What a node wants: the union over its workers, and the sums of their members.
+    /// A node's interest: the union of its workers' filters, and their summed member counts.
     pub(super) fn wanted(&self, id: NodeId) -> Wants {
         let mut wanted = Wants::default();
         for worker in &self.nodes[&id].workers {
@@ -361,7 +361,7 @@ impl World {
         wanted
     }
 
-    /// What a node knows of another one.
+    /// One node's view of another's interest.
     pub(super) fn known(&self, at: NodeId, of: NodeId) -> Wants {
         let exchange = &self.nodes[&at].exchange;
         let groups = exchange.groups(of).map(|(group, members)| (Arc::clone(group), members));

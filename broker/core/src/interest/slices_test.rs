@@ -1,4 +1,4 @@
-//! Sets of filters that take many steps.
+//! Tests for filter sets that span many batches.
 
 use super::*;
 use crate::claim::WorkerIndex;

@@ -1,7 +1,7 @@
-//! The filters of all workers and peers, kept once for the broker. Pure.
+//! The broker-wide table of all workers' and peers' filters. Pure.
 //!
-//! The hub writes the table, and a worker reads it when its route cache misses. Each worker has a lock of
-//! its own, so readers share no cache line. The hub takes all locks, for one slice of changes.
+//! The hub writes the table, and a worker reads it on a route cache miss. Each worker has its own
+//! lock, so readers share no cache line. The hub takes all locks for each batch of changes.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::interest::{Destination, RemoteInterest};
 use crate::topic::FilterTrie;
 
-/// The destinations that want a filter or a topic, by their bits.
+/// Bit sets of the destinations interested in a filter or topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wanting {
-    /// Those that want messages of QoS 0.
+    /// Destinations for QoS 0 messages.
     pub all: u64,
-    /// Those of them that want QoS 1 and 2 too.
+    /// The subset that also needs QoS 1 and 2.
     pub above_qos0: u64,
 }
 
@@ -30,14 +30,13 @@ impl Reader {
     }
 }
 
-/// Which destinations want which filters, except those of Shared Subscriptions.
+/// Maps filters to interested destinations, excluding shared subscriptions.
 pub struct FilterTable {
     readers: Box<[Reader]>,
 }
 
 impl FilterTable {
-    /// An empty table for so many workers. An unpredictable `seed` keeps clients from choosing filters that
-    /// collide.
+    /// Creates an empty table. An unpredictable `seed` prevents clients from forcing collisions.
     #[must_use]
     pub fn new(workers: u8, seed: u64) -> Self {
         let filters = Arc::new(FilterTrie::with_seed(seed));
@@ -45,14 +44,13 @@ impl FilterTable {
         Self { readers: (0..workers.max(1)).map(reader).collect() }
     }
 
-    /// Whether the table holds the filters of the broker's own workers. Nobody would ask for those of a
-    /// single worker.
+    /// Whether the table includes local workers' filters. A single worker does not need them.
     #[must_use]
     pub fn holds_workers(&self) -> bool {
         self.readers.len() > 1
     }
 
-    /// Who wants messages of this topic, as `worker` asks. The answer may include the worker itself.
+    /// The destinations interested in a topic, possibly including the calling `worker`.
     #[must_use]
     pub fn wanting(&self, worker: u8, topic: &str) -> Wanting {
         let mut found = Wanting::default();
@@ -66,7 +64,7 @@ impl FilterTable {
         found
     }
 
-    /// Enters the filters that were added or removed. Workers that miss their cache wait meanwhile.
+    /// Applies filter additions and removals. Workers block on cache misses meanwhile.
     pub fn apply(&self, changes: &[RemoteInterest]) {
         if !changes.iter().any(RemoteInterest::is_of_one_filter) {
             return;

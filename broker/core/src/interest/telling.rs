@@ -1,7 +1,8 @@
-//! A snapshot on its way to one peer. Pure.
+//! Incremental sending of a filter snapshot to one peer. Pure.
 //!
-//! Each part is read from the live set when its turn comes, so the parts show different states. All changes
-//! since the first part follow the last one. Each states a filter's whole value, so they set the peer right.
+//! Each part is read from the live set, so parts may be mutually inconsistent. All changes since
+//! the first part are sent after the last. Each contains a filter's full value, so the peer
+//! converges.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -11,30 +12,30 @@ use super::message::InterestMessage;
 use super::{MESSAGE_BYTES_SOFT_MAX, PARTS_IN_FLIGHT_MAX};
 use crate::interest::{InterestChange, SharedMembers};
 
-/// The memory of the changes that wait behind one snapshot. Beyond that the snapshot begins again.
+/// Memory limit for changes buffered during a snapshot. On overflow, the snapshot restarts.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
 type Cursor = Bound<Arc<str>>;
 
-/// The set that a snapshot is read from, in the order of its texts.
+/// The filter set that a snapshot reads, in lexical order.
 pub(super) trait Set {
     fn groups_from(&self, from: Cursor) -> impl Iterator<Item = (&Arc<str>, SharedMembers)>;
 
-    /// Also gives whether messages of QoS 0 alone are wanted.
+    /// Also yields each filter's QoS 0-only flag.
     fn filters_from(&self, from: Cursor) -> impl Iterator<Item = (&Arc<str>, bool)>;
 }
 
-/// What a peer has not been told yet.
+/// A snapshot transfer in progress.
 #[derive(Debug)]
 pub(super) struct Telling {
     epoch: u64,
-    /// The state of the set at the first part.
+    /// The set's sequence number at the first part.
     seq: u64,
-    /// Where the groups and the filters go on; `None` when all are told.
+    /// The cursors for groups and filters; `None` once all are sent.
     groups: Option<Cursor>,
     filters: Option<Cursor>,
     sent: u64,
-    /// The parts that the peer has taken; `None` if its version doesn't say.
+    /// Acknowledged parts; `None` if the peer's version does not acknowledge them.
     taken: Option<u64>,
     /// Changes since the first part, with their numbers.
     waiting: VecDeque<(u64, Vec<InterestChange>)>,
@@ -55,7 +56,7 @@ impl Telling {
         }
     }
 
-    /// Keeps changes until the last part is sent; false if too many wait.
+    /// Buffers changes until the last part is sent. Returns false on overflow.
     pub(super) fn keep(&mut self, seq: u64, changes: Vec<InterestChange>) -> bool {
         self.waiting_bytes += memory(&changes);
         self.waiting.push_back((seq, changes));
@@ -99,7 +100,7 @@ impl Telling {
         messages
     }
 
-    /// Groups come first: a peer that forwards everything meanwhile doesn't reach them that way.
+    /// Groups are sent first, because the peer's forward-everything fallback excludes them.
     fn part(&mut self, set: &impl Set, budget: &mut Budget) -> InterestMessage {
         let (mut filters, mut filters_qos0, mut groups) = (Vec::new(), Vec::new(), Vec::new());
         if let Some(from) = self.groups.take() {
@@ -122,7 +123,7 @@ impl Telling {
     }
 }
 
-/// What one step may still take.
+/// The remaining budget of one batch.
 struct Budget {
     filters: usize,
     bytes: usize,
@@ -138,7 +139,7 @@ impl Budget {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 
-    /// Takes entries until it is spent; gives where the rest begins.
+    /// Takes entries until the budget is spent, and returns the next cursor.
     fn take<'a, V>(
         &mut self,
         entries: impl Iterator<Item = (&'a Arc<str>, V)>,

@@ -1,4 +1,4 @@
-//! Which updates of their routing tables the workers of this node have applied. Pure.
+//! Tracks the routing updates that this node's workers have applied. Pure.
 
 use std::collections::VecDeque;
 
@@ -39,7 +39,7 @@ impl WorkerUpdates {
         }
     }
 
-    /// Everything up to this update is applied by everyone.
+    /// The latest update that all workers have applied.
     pub(super) fn applied_by_all(&self) -> u64 {
         let oldest = self.outstanding.iter().filter_map(|sent| sent.front()).min();
         oldest.map_or(self.last, |update| update - 1)

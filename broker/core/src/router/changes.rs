@@ -1,11 +1,11 @@
-//! Which filters changed lately, so that a route can outlive changes that don't concern it. Pure.
+//! Recently changed filters, used to invalidate only the affected cached routes. Pure.
 
 use std::sync::Arc;
 
 use crate::interest::CHANGES_CHECKED_MAX as CHANGES_MAX;
 use crate::topic::matches;
 
-/// Numbers the changes of Subscriptions and rights, and remembers the latest.
+/// Numbers subscription and ACL changes, and stores the most recent.
 #[derive(Debug)]
 pub(super) struct Changes {
     /// The number of the latest change. Routes carry the number that they were made or checked at.
@@ -16,7 +16,7 @@ pub(super) struct Changes {
 
 impl Default for Changes {
     fn default() -> Self {
-        // A new route carries 0, which must not pass for current.
+        // A new route has epoch 0, which must not appear current.
         Self { epoch: 1, filters: vec![None; CHANGES_MAX] }
     }
 }
@@ -26,20 +26,20 @@ impl Changes {
         self.epoch
     }
 
-    /// Something changed for topics that match this filter.
+    /// Invalidates the routes of topics that match this filter.
     pub(super) fn concern(&mut self, filter: Arc<str>) {
         self.epoch += 1;
         let place = self.place(self.epoch);
         self.filters[place] = Some(filter);
     }
 
-    /// Something changed for any topic.
+    /// Invalidates all routes.
     pub(super) fn concern_all(&mut self) {
         self.epoch += CHANGES_MAX as u64 + 1;
         self.filters.fill(None);
     }
 
-    /// Whether a route of this topic, made at `epoch`, is as good as a new one.
+    /// Whether this topic's route from `epoch` is still valid.
     pub(super) fn spare(&self, epoch: u64, topic: &str) -> bool {
         if epoch == 0 || self.epoch - epoch > CHANGES_MAX as u64 {
             return false;

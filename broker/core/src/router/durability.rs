@@ -1,15 +1,15 @@
-//! Which messages are acknowledged without waiting for the state. Pure data.
+//! Rules for acknowledging messages before the Raft commit. Pure data.
 
 use std::sync::Arc;
 
 use crate::topic::FilterTrie;
 
-/// When PUBACK and PUBREC of a message may leave.
+/// When a message's PUBACK or PUBREC may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgeWhen {
-    /// The state has committed what is to be kept of it.
+    /// After the Raft commit.
     Committed,
-    /// That was proposed: what follows may still lose it.
+    /// After the proposal. A failure may still lose the message.
     Proposed,
 }
 
@@ -18,11 +18,11 @@ pub enum AcknowledgeWhen {
 pub struct DurabilityRule {
     /// The Topic Filter, not of a Shared Subscription.
     pub filter: Arc<str>,
-    /// What holds for them.
+    /// When matching messages are acknowledged.
     pub when: AcknowledgeWhen,
 }
 
-/// The rules, ready to be asked.
+/// The compiled durability rules.
 #[derive(Debug)]
 pub(crate) struct DurabilityRules(Option<FilterTrie<(usize, AcknowledgeWhen)>>);
 
@@ -38,7 +38,7 @@ impl DurabilityRules {
         Self(Some(trie))
     }
 
-    /// Whether a message of this topic is acknowledged at once.
+    /// Whether messages on this topic are acknowledged before the commit.
     pub(crate) fn acknowledges_at_once(&self, topic: &str) -> bool {
         let Some(trie) = &self.0 else { return false };
         let mut first: Option<(usize, AcknowledgeWhen)> = None;

@@ -1,4 +1,4 @@
-//! One topic filter with everyone who subscribed to it. Pure.
+//! The router's entry for one topic filter and its subscribers. Pure.
 
 use std::sync::Arc;
 
@@ -31,17 +31,17 @@ impl Subscriber {
         Self { session, qos, no_local, retain_as_published, id, is_served_by_state }
     }
 
-    /// The same, of a session that is durable or not. What it gets of QoS 0 never is the state's.
+    /// Applies the session's durability. The replicated state never serves QoS 0.
     pub(crate) fn of_durable(self, is_durable: bool) -> Self {
         Self { is_served_by_state: is_durable && self.qos != QoS::AtMostOnce, ..self }
     }
 }
 
-/// What others are to send to the subscribers of a filter.
+/// The messages that other engines must forward for a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
     Nothing,
-    /// Messages of QoS 0: all others come by the replicated state.
+    /// Only QoS 0: the replicated state delivers the rest.
     QoS0,
     Everything,
 }
@@ -58,11 +58,11 @@ enum Subscribers {
 #[derive(Debug)]
 pub(super) struct FilterEntry {
     pub(super) filter: Arc<str>,
-    /// A session stands here once.
+    /// At most one entry per session.
     subscribers: Subscribers,
     /// How many of them the replicated state serves.
     served_by_state: usize,
-    /// The interest change that told others of what is wanted.
+    /// The interest change that advertised this filter.
     pub(super) interest_seq: InterestSeq,
 }
 
@@ -122,7 +122,7 @@ impl FilterEntry {
         self.served_by_state -= usize::from(earlier.is_some_and(|it| it.is_served_by_state));
     }
 
-    /// Takes the session's Subscription out; `false` when there was none.
+    /// Removes the session's subscription. Returns `false` if there was none.
     pub(super) fn remove(&mut self, session: SessionSlot) -> bool {
         let earlier = match &mut self.subscribers {
             Subscribers::Single(one) => one.take_if(|it| it.session == session),

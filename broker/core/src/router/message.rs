@@ -1,6 +1,6 @@
-//! An Application Message at rest: in a queue, in flight, retained, or on its way to another node.
+//! The owned form of a message that is queued, in flight, retained or forwarded.
 //!
-//! Pure. Below sessions, retained messages and forwarding.
+//! Pure. Used by sessions, retained messages and forwarding.
 
 use std::fmt;
 
@@ -42,7 +42,7 @@ pub struct Message {
 pub struct Author<'a> {
     /// Its Client Identifier.
     pub client_id: &'a str,
-    /// Its user name, as a session holds it.
+    /// Its username, in the session's stored form.
     pub username: Option<&'a str>,
 }
 
@@ -61,7 +61,7 @@ fn write_frame<S: Serializer>(frame: &[u8], serializer: S) -> Result<S::Ok, S::E
     serializer.serialize_bytes(frame)
 }
 
-/// At once, not byte by byte: a message may be megabytes long.
+/// Deserialises the frame in bulk, since a message may be megabytes long.
 fn read_frame<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<[u8]>, D::Error> {
     struct Frame;
 
@@ -101,8 +101,8 @@ impl Message {
         }
     }
 
-    /// Whether it names an author who has lost the right to publish it. A right that the author's source
-    /// decides counts as kept, because nobody can ask for a client that is gone.
+    /// Whether its recorded publisher may no longer publish it. Permissions decided by an identity
+    /// provider are assumed to remain, since they cannot be queried for a disconnected client.
     #[must_use]
     pub fn has_outlived_right(&self, policy: &Policy) -> bool {
         let Some((Publish { topic, .. }, Some(Author { client_id, username }))) =
@@ -115,12 +115,12 @@ impl Message {
             || !(rights.allows(Action::Publish, topic) || rights.is_asked(Action::Publish, topic))
     }
 
-    /// The same message with another end of its Message Expiry Interval.
+    /// Replaces the expiry time.
     pub(crate) fn expiring_at(self, expires_at: Millis) -> Self {
         Self { expires_at, ..self }
     }
 
-    /// A message of the bytes that [`Self::frame`] gave.
+    /// Rebuilds a message from the output of [`Self::frame`].
     pub(crate) fn from_frame(
         qos: QoS,
         retain: bool,
@@ -130,7 +130,7 @@ impl Message {
         Self { qos, retain, expires_at, frame: frame.into() }
     }
 
-    /// The PUBLISH packet that it is kept as.
+    /// The stored PUBLISH packet.
     pub(crate) const fn frame(&self) -> &[u8] {
         &self.frame
     }
@@ -153,21 +153,21 @@ impl Message {
         self.expires_at
     }
 
-    /// Bytes of topic, properties and payload, and a few more.
+    /// The size of topic, properties and payload, plus framing.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.frame.len()
     }
 
-    /// The message as a PUBLISH with its own QoS and RETAIN, without Packet Identifier and Message
-    /// Expiry Interval; `None` for bytes from elsewhere that hold none.
+    /// Decodes a PUBLISH with the original QoS and RETAIN, without Packet Identifier or Message
+    /// Expiry Interval. Returns `None` if the frame is invalid.
     #[must_use]
     pub fn publish(&self) -> Option<Publish<'_>> {
         let publish = decode_at_rest(&self.frame)?;
         Some(Publish { qos: self.qos, retain: self.retain, ..publish })
     }
 
-    /// As [`Self::publish`], with what is left of its Message Expiry Interval.
+    /// Like [`Self::publish`], with the remaining Message Expiry Interval.
     #[must_use]
     pub fn publish_at(&self, now: Millis) -> Option<Publish<'_>> {
         let mut publish = self.publish()?;
@@ -175,7 +175,7 @@ impl Message {
         Some(publish)
     }
 
-    /// Topic Name; empty for bytes from elsewhere that hold none.
+    /// The Topic Name; empty if the frame is invalid.
     #[must_use]
     pub fn topic(&self) -> &str {
         publish_topic(&self.frame).unwrap_or_default()
@@ -194,7 +194,7 @@ impl fmt::Debug for Message {
     }
 }
 
-/// The Message Expiry Interval to send: what is left of it. [MQTT-3.3.2-6]
+/// The remaining Message Expiry Interval to send. [MQTT-3.3.2-6]
 #[inline]
 pub(crate) fn seconds_left(now: Millis, expires_at: Millis) -> Option<u32> {
     let millis = expires_at.since(now);
@@ -218,7 +218,7 @@ pub(crate) fn encode_at_rest(publish: &Publish<'_>, out: &mut Vec<u8>) -> Result
     publish.encode(ProtocolVersion::V5, out)
 }
 
-/// Reads what [`encode_at_rest`] wrote; `None` for anything else.
+/// Decodes the output of [`encode_at_rest`]; `None` if invalid.
 pub(crate) fn decode_at_rest(frame: &[u8]) -> Option<Publish<'_>> {
     split(frame).map(|(publish, _)| publish)
 }

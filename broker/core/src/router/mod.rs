@@ -1,8 +1,7 @@
-//! Routing: from a topic to the sessions, workers and nodes that want it. Pure.
+//! Routing: maps a topic to the subscribed sessions, workers and nodes. Pure.
 //!
-//! Layer: above topics, below the engine. A tree of this engine's filters gives its sessions, and the
-//! broker's [`FilterTable`] gives the other workers and nodes. What matching a topic gave is kept until
-//! a Subscription or a right changes.
+//! A trie of this engine's filters yields its sessions, and the broker's [`FilterTable`] yields
+//! other workers and nodes. Routes are cached until a subscription or an ACL changes.
 
 mod changes;
 mod durability;
@@ -43,17 +42,17 @@ use crate::interest::{
 use crate::session::{SessionSlot, Sessions};
 use crate::topic::{FilterTrie, is_shared};
 
-/// All filters that anyone known here subscribed to.
+/// An engine's view of all local and remote subscriptions.
 #[derive(Debug)]
 pub(crate) struct Router {
-    /// Where the members of this engine stand among all of a group.
+    /// This engine's position in the cluster-wide order of group members.
     here: MemberHolder,
     /// One entry per filter of this engine's sessions.
     filters: FilterTrie<FilterEntry>,
     groups: Groups,
     /// The filters of other workers and nodes; `None` until there are any.
     table: Option<Arc<FilterTable>>,
-    /// Destinations that get every message, by their bits.
+    /// Bit set of the destinations that receive every message.
     unknown: u64,
     /// The groups that each destination has members of, to clear them when it is gone.
     remote_groups: Vec<HashSet<Arc<str>>>,
@@ -63,16 +62,16 @@ pub(crate) struct Router {
     matched: Vec<Subscriber>,
     interest: Interest,
     durability: DurabilityRules,
-    /// The filters of the extensions that see deliveries.
+    /// The filters of delivery hooks.
     hooked_exits: Vec<String>,
 }
 
-/// What others are told of this engine's filters.
+/// This engine's outgoing interest changes.
 #[derive(Debug, Default)]
 struct Interest {
-    /// Changes that stand for the number after `issued`.
+    /// Changes that will get the sequence number after `issued`.
     changes: Vec<InterestChange>,
-    /// Numbered already, and not given out yet.
+    /// Changes that are numbered but not yet emitted.
     numbered: VecDeque<(InterestSeq, Vec<InterestChange>)>,
     issued: InterestSeq,
     confirmed: InterestSeq,
@@ -97,17 +96,17 @@ impl Router {
         }
     }
 
-    /// The same, which knows whose messages are acknowledged at once.
+    /// Sets the durability rules.
     pub(crate) fn with_durability(self, durability: DurabilityRules) -> Self {
         Self { durability, ..self }
     }
 
-    /// Rights or the identity of a session have changed: routes are to be made anew.
+    /// Invalidates all routes after a change of ACLs or of a session's identity.
     pub(crate) fn forget_routes(&mut self) {
         self.changes.concern_all();
     }
 
-    /// From now on routes know whether their topics match these filters.
+    /// Sets the delivery hook filters that routes are matched against.
     pub(crate) fn set_hooked_exits(&mut self, filters: Vec<String>) {
         for route in self.cache.routes() {
             route.has_hooked_exit =
@@ -116,7 +115,7 @@ impl Router {
         self.hooked_exits = filters;
     }
 
-    /// The gate has changed: each topic's checks are to be looked up anew.
+    /// Invalidates the cached validation checks of all topics.
     pub(crate) fn forget_checks(&mut self) {
         self.cache.routes().for_each(|route| route.checks = RouteChecks::Unknown);
     }
@@ -125,8 +124,8 @@ impl Router {
         InterestSeq(self.interest.issued.0 + 1)
     }
 
-    /// Adds or replaces a session's Subscription. Gives the filter to keep, and the interest
-    /// change that others must know before it is heard everywhere.
+    /// Adds or replaces a subscription. Returns the filter to store, and the interest change that
+    /// must be confirmed before it is active cluster-wide.
     pub(crate) fn subscribe(
         &mut self,
         filter: &str,
@@ -149,7 +148,7 @@ impl Router {
         (Arc::clone(&entry.filter), entry.interest_seq)
     }
 
-    /// The interest change that others must know before these filters are heard everywhere.
+    /// The interest change that must be confirmed before these filters are active cluster-wide.
     pub(crate) fn interest_of<'a>(&self, filters: impl Iterator<Item = &'a str>) -> InterestSeq {
         let seq = |filter: &str| match is_shared(filter) {
             true => self.groups.seq_of(filter),
@@ -158,7 +157,7 @@ impl Router {
         filters.map(seq).max().unwrap_or_default()
     }
 
-    /// Takes a session's Subscription out.
+    /// Removes a session's subscription.
     pub(crate) fn unsubscribe(&mut self, filter: &str, session: SessionSlot) {
         self.cut_slice();
         if is_shared(filter) {
@@ -177,7 +176,7 @@ impl Router {
         self.filters.remove(filter, FilterEntry::is_unused);
     }
 
-    /// The client of a session that shares this Subscription has come or gone.
+    /// Marks a shared subscription member as connected or offline.
     pub(crate) fn set_connected(&mut self, key: &str, session: SessionSlot, is_connected: bool) {
         let next = self.next_seq();
         let concerned = self.groups.set_connected(key, session, is_connected, next);
@@ -200,7 +199,7 @@ impl Router {
         })
     }
 
-    /// What the choice of a group's members remembers.
+    /// A group's member selection state.
     pub(crate) fn turn(&mut self, group: GroupIndex) -> Option<&mut Turn> {
         self.groups.turn(group)
     }
@@ -216,7 +215,7 @@ impl Router {
         self.table.get_or_insert_with(|| Arc::clone(table));
     }
 
-    /// Notes what another engine wants to hear. The table has the change already.
+    /// Handles another engine's interest change, which is already in the table.
     pub(crate) fn set_remote(&mut self, change: RemoteInterest) {
         match change {
             RemoteInterest::Added(_, filter)
@@ -260,13 +259,13 @@ impl Router {
         }
     }
 
-    /// The others that want a topic, and whether a session of this engine may want it.
+    /// The remote destinations for a topic, and whether a local session may match it.
     fn look_up(&self, topic: &str) -> (Wanting, bool) {
         let Some(table) = &self.table else { return (Wanting::default(), true) };
         let Wanting { all, above_qos0 } = table.wanting(self.here.worker, topic);
         let own = Destination::new(self.here.worker).filter(|_| table.holds_workers());
         let own = own.map_or(0, Destination::bit);
-        // Once all changes are confirmed, the table has this engine's filters too. One walk then does.
+        // Once all changes are confirmed, the table has the local filters too: one lookup suffices.
         let Interest { changes, issued, confirmed, .. } = &self.interest;
         let is_in_table = own != 0 && changes.is_empty() && issued == confirmed;
         let others = |bits: u64| (bits & !own) | self.unknown;
@@ -276,7 +275,7 @@ impl Router {
         )
     }
 
-    /// The route of a topic. It is taken out, and comes back by [`Self::put_route`].
+    /// Takes a topic's route from the cache. Return it with [`Self::put_route`].
     #[inline]
     pub(crate) fn take_route(&mut self, topic: &str, sessions: &Sessions) -> Box<Route> {
         let hash = hash_topic(topic);
@@ -287,7 +286,7 @@ impl Router {
         self.renew(route, hash, topic, sessions)
     }
 
-    /// Brings a cached route up to date, or makes it that of another topic.
+    /// Refreshes a cached route, or reuses it for another topic.
     #[inline(never)]
     fn renew(
         &mut self,
@@ -298,7 +297,7 @@ impl Router {
     ) -> Box<Route> {
         let epoch = self.changes.epoch();
         if *route.topic != *topic {
-            // The topics of a fleet are equally long, so the text seldom needs new memory.
+            // A fleet's topics tend to have equal lengths, so the allocation is usually reusable.
             match route.topic.len() == topic.len() {
                 true => topic.clone_into(&mut route.topic),
                 false => route.topic = topic.into(),
@@ -307,7 +306,7 @@ impl Router {
             route.checks = RouteChecks::Unknown;
             route.has_hooked_exit =
                 self.hooked_exits.iter().any(|it| crate::topic::matches(it, topic));
-            // The rules never change: once for each topic will do.
+            // The rules never change, so one lookup per topic suffices.
             route.is_acknowledged_at_once = self.durability.acknowledges_at_once(topic);
         } else if self.changes.spare(route.epoch, topic) {
             route.epoch = epoch;
@@ -337,17 +336,17 @@ impl Router {
         self.cache.put(route);
     }
 
-    /// The changes since the last call, under the number that they get by this.
+    /// Returns the changes since the last call, with their sequence number.
     pub(crate) fn issue_interest(&mut self) -> Option<(InterestSeq, Vec<InterestChange>)> {
         self.interest.numbered.pop_front().or_else(|| self.number_changes())
     }
 
-    /// An empty change, which is confirmed after all that others have sent here until they hear of it.
+    /// An empty change. Its confirmation follows all messages that others sent before seeing it.
     pub(crate) fn barrier(&mut self) -> InterestSeq {
         let changes = self.number_changes();
         self.interest.numbered.extend(changes);
         match self.interest.numbered.back() {
-            // One serves all who ask in the same pass.
+            // Callers in the same event-loop iteration share one barrier.
             Some((seq, changes)) if changes.is_empty() => *seq,
             _ => {
                 self.interest.issued.0 += 1;
@@ -357,7 +356,7 @@ impl Router {
         }
     }
 
-    /// Numbers the changes once they fill a slice. The hub takes in those of one number in one step.
+    /// Numbers the changes once they fill a batch. The hub applies each batch in one step.
     fn cut_slice(&mut self) {
         if self.interest.changes.len() >= SLICE_FILTERS_MAX {
             let changes = self.number_changes();
@@ -386,7 +385,7 @@ impl Router {
         self.interest.confirmed = self.interest.confirmed.max(seq).min(self.interest.issued);
     }
 
-    /// The filters that sessions of this engine subscribed to; those of Shared Subscriptions whole.
+    /// This engine's subscribed filters. Shared ones include their `$share` prefix.
     pub(crate) fn local_filters(&self) -> Vec<Arc<str>> {
         let mut filters = Vec::new();
         self.filters.for_each(|_, entry| filters.push(Arc::clone(&entry.filter)));
@@ -395,7 +394,7 @@ impl Router {
     }
 }
 
-/// Has others know what is wanted of a filter now, if that is something else than before.
+/// Advertises the interest in a filter if it has changed.
 fn tell(
     changes: &mut Vec<InterestChange>,
     entry: &mut FilterEntry,
@@ -406,7 +405,7 @@ fn tell(
     if wanted == before {
         return;
     }
-    // Who wants less than before need not wait for others to know.
+    // Reduced interest needs no confirmation.
     if wanted == Wanted::Everything || before == Wanted::Nothing {
         entry.interest_seq = next;
     }

@@ -1,4 +1,4 @@
-//! The outcome of matching one topic: who gets its messages, and how. Pure.
+//! A topic's route: its recipients and their delivery options. Pure.
 
 use broker_policy::Action;
 
@@ -10,14 +10,14 @@ use crate::state::DurableRoute;
 use crate::topic::matches;
 use crate::types::{QoS, SubscriptionId};
 
-/// Whether messages of the session itself come back to it.
+/// Whether a session receives its own messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OwnMessages {
-    /// No Subscription says No Local.
+    /// No matching subscription has No Local.
     Delivered,
-    /// All that match say No Local.
+    /// All matching subscriptions have No Local.
     Kept,
-    /// Some do, so those are to be left out for own messages.
+    /// Some have No Local, and are skipped for the session's own messages.
     Mixed,
 }
 
@@ -34,14 +34,14 @@ pub(crate) struct Target {
     pub(crate) subscription_ids: Option<Box<[SubscriptionId]>>,
 }
 
-/// What the engine's gate checks on a topic.
+/// A topic's cached validation checks.
 #[derive(Debug, Default)]
 pub(crate) enum RouteChecks {
-    /// Nobody has asked the present gate.
+    /// Not yet looked up in the current `Gate`.
     #[default]
     Unknown,
     None,
-    /// The checks of its schemas, and whether extensions see it.
+    /// The schema checks, and whether a publish hook applies.
     Some(Option<Checks>, bool),
 }
 
@@ -50,34 +50,34 @@ pub(crate) enum RouteChecks {
 pub(crate) struct Route {
     pub(crate) topic: String,
     pub(crate) hash: u64,
-    /// The latest change of Subscriptions or rights that it takes account of.
+    /// The latest subscription or ACL change that the route reflects.
     pub(crate) epoch: u64,
-    /// Unique among all routes ever made, so that whoever checked something of this one can tell.
+    /// Unique across all routes, so that check results can be cached by it.
     pub(crate) stamp: u64,
     pub(crate) targets: Vec<Target>,
-    /// Destinations by their bits.
+    /// Bit set of remote destinations.
     pub(crate) remote: u64,
-    /// Those of them that want messages of QoS 1 and 2 too.
+    /// The subset that also needs QoS 1 and 2.
     pub(crate) remote_above_qos0: u64,
-    /// Sessions left out as they may not receive from the topic.
+    /// Sessions that lack permission to receive the topic.
     pub(crate) denied: Vec<SessionSlot>,
     /// Groups of which one member each gets the message.
     pub(crate) groups: Vec<SharedRoute>,
-    /// Durable sessions that want messages of QoS 1 and 2, as of this version of the state.
+    /// Durable recipients of QoS 1 and 2 messages, as of this version of the state.
     pub(crate) durable: DurableRoute,
     pub(crate) durable_version: Option<u64>,
-    /// Whether a feed wants the messages, as of this version of the feeds.
+    /// Whether a feed matches, as of this version of the feeds.
     pub(crate) is_fed: bool,
     pub(crate) feeds_version: u64,
     /// Whether messages of QoS 1 and 2 are acknowledged before they are committed.
     pub(crate) is_acknowledged_at_once: bool,
     pub(crate) checks: RouteChecks,
-    /// Whether an extension sees each delivery.
+    /// Whether a delivery hook applies.
     pub(crate) has_hooked_exit: bool,
 }
 
 impl Route {
-    /// What it costs to keep: sessions, those of its groups included.
+    /// The cache cost: the number of sessions, including group members.
     pub(super) fn size(&self) -> usize {
         let sessions = self.targets.len() + self.denied.len();
         sessions + self.groups.iter().map(SharedRoute::size).sum::<usize>()
@@ -115,7 +115,7 @@ impl Route {
     }
 }
 
-/// The target made of those Subscriptions that the session may still hold.
+/// Builds a target from the session's subscriptions that are still authorised.
 fn allowed_target(slot: SessionSlot, session: &Session, topic: &str) -> Option<Target> {
     let held = session.subscriptions.iter();
     let allowed = held.filter(|sub| matches(&sub.filter, topic) && session.may_hold(&sub.filter));
@@ -126,7 +126,7 @@ fn allowed_target(slot: SessionSlot, session: &Session, topic: &str) -> Option<T
     (!subscribers.is_empty()).then(|| merge(slot, subscribers.iter()))
 }
 
-/// One target of a session's matching Subscriptions, of which there is at least one.
+/// Merges a session's matching subscriptions (at least one) into a target.
 pub(crate) fn merge<'a>(
     session: SessionSlot,
     subscribers: impl Iterator<Item = &'a Subscriber> + Clone,

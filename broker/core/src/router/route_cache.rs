@@ -1,13 +1,13 @@
-//! Routes of the topics in use, so that a message of a known topic is not matched again. Pure.
+//! The route cache, which avoids matching a recently used topic again. Pure.
 
 use super::route::Route;
 
-/// Places for routes. A topic has one place; a topic that wants the same one displaces it.
+/// Number of cache slots. Each topic maps to one slot, and a collision evicts its route.
 const SLOTS: usize = 4096;
 /// Targets in all routes kept, so that memory is bounded whatever the fan-out.
 const TARGETS_MAX: usize = 1 << 20;
 
-/// A bounded memory of routes, without any order of use to keep.
+/// A bounded, direct-mapped route cache.
 #[derive(Debug, Default)]
 pub(super) struct RouteCache {
     slots: Vec<Option<Box<Route>>>,
@@ -15,7 +15,7 @@ pub(super) struct RouteCache {
 }
 
 impl RouteCache {
-    /// Takes out what is kept at the topic's place: its route or another, or a new one.
+    /// Takes the route in the topic's slot, which may be another topic's, or creates one.
     #[inline]
     pub(super) fn take(&mut self, hash: u64) -> Box<Route> {
         let taken = self.slots.get_mut(place(hash)).and_then(Option::take);
@@ -28,7 +28,7 @@ impl RouteCache {
         self.slots.iter_mut().flatten().map(|route| &mut **route)
     }
 
-    /// Puts a route in its place.
+    /// Returns a route to its slot.
     #[inline]
     pub(super) fn put(&mut self, route: Box<Route>) {
         let size = route.size();
@@ -49,7 +49,7 @@ const fn place(hash: u64) -> usize {
     (hash >> 52) as usize % SLOTS
 }
 
-/// Hash of a topic or another text, the same on every node. Not proof against chosen topics: they can only displace one another.
+/// A string hash that is equal on all nodes. Crafted collisions only cause cache evictions.
 pub(crate) fn hash_topic(topic: &str) -> u64 {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let mut hash = topic.len() as u64;

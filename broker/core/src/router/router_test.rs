@@ -1,4 +1,4 @@
-//! Routes against the plain reading of the rules.
+//! Tests that compare routes with a reference model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

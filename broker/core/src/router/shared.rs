@@ -1,7 +1,6 @@
-//! Groups: the sessions, here and elsewhere, that share a Subscription. Pure.
+//! Shared subscription groups, with their local and remote members. Pure.
 //!
-//! Groups have a tree of their own, so that who has none never meets one. Spec: MQTT 5.0 section
-//! 4.8.2.
+//! Groups have a separate trie, so they cost nothing when unused. Spec: MQTT 5.0 section 4.8.2.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,12 +13,11 @@ use crate::session::SessionSlot;
 use crate::topic::{FilterTrie, TopicFilter};
 use crate::types::NodeId;
 
-/// Index of a group in its router. A route that names it is made anew before the index stands for
-/// another group.
+/// A group's index in its router. Routes are rebuilt before an index is reused.
 pub(crate) type GroupIndex = u32;
 
-/// Who holds members of a group: an engine of this node or another node as a whole. In this order
-/// all engines of the cluster count a group's members, so that they mean the same one.
+/// The location of group members: a local engine or a whole remote node. All engines number members
+/// in this order, so that positions agree across the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MemberHolder {
     pub(crate) node: NodeId,
@@ -27,7 +25,7 @@ pub(crate) struct MemberHolder {
     pub(crate) worker: u8,
 }
 
-/// The members of a group in one place elsewhere.
+/// A group's members at one remote destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RemoteMembers {
     pub(crate) holder: MemberHolder,
@@ -35,14 +33,14 @@ pub(crate) struct RemoteMembers {
     pub(crate) members: SharedMembers,
 }
 
-/// What the choice of members remembers from message to message.
+/// Member selection state, carried from one message to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Turn {
     /// Counts choices.
     pub(crate) next: u32,
-    /// Where the member is that messages stick to.
+    /// The location of the sticky member.
     pub(crate) place: Option<MemberPlace>,
-    /// The session here that messages stick to.
+    /// The sticky local session.
     pub(crate) session: Option<SessionSlot>,
 }
 
@@ -60,17 +58,17 @@ pub(crate) enum MemberPlace {
 pub(super) struct Group {
     /// The whole Topic Filter, `$share/` and the share name included.
     pub(super) key: Arc<str>,
-    /// What topics are matched against.
+    /// The filter without its `$share` prefix.
     filter: Arc<str>,
-    /// Members here with a connection, sorted by session.
+    /// Connected local members, sorted by session.
     pub(super) connected: Vec<Subscriber>,
-    /// Members here without, sorted by session.
+    /// Offline local members, sorted by session.
     pub(super) offline: Vec<Subscriber>,
-    /// Sorted by holder; nobody is left out.
+    /// Sorted by holder, omitting those without members.
     pub(super) remote: Vec<RemoteMembers>,
-    /// The interest change that tells others of the members here.
+    /// The interest change that advertises the local members.
     seq: InterestSeq,
-    /// Whether that change is still to be given out.
+    /// Whether that change has yet to be emitted.
     is_untold: bool,
     turn: Turn,
 }
@@ -112,14 +110,14 @@ fn remove(members: &mut Vec<Subscriber>, session: SessionSlot) -> Option<Subscri
     Some(members.remove(at))
 }
 
-/// All groups that anyone known here belongs to.
+/// All groups with local or remote members.
 #[derive(Debug)]
 pub(crate) struct Groups {
     groups: Slab<Group>,
-    /// By what topics are matched against.
+    /// Indexed by filter, without the `$share` prefix.
     by_filter: FilterTrie<GroupIndex>,
     by_key: HashMap<Arc<str>, GroupIndex>,
-    /// Groups whose members others are to be told of.
+    /// Groups with membership changes to advertise.
     untold: Vec<GroupIndex>,
 }
 
@@ -158,8 +156,8 @@ impl Groups {
         });
     }
 
-    /// Adds a member or replaces it; gives the key to keep and the filter that is concerned.
-    /// `None` for what is no Shared Subscription's Topic Filter.
+    /// Adds or replaces a member. Returns the key to store and the affected filter, or `None` if
+    /// this is not a shared subscription.
     pub(super) fn join(
         &mut self,
         key: &str,
@@ -181,7 +179,7 @@ impl Groups {
         Some(known)
     }
 
-    /// Takes a member out; gives the filter that is concerned.
+    /// Removes a member, and returns the affected filter.
     pub(super) fn leave(
         &mut self,
         key: &str,
@@ -196,7 +194,7 @@ impl Groups {
         Some(filter)
     }
 
-    /// A member's client has come or gone; gives the filter that is concerned.
+    /// Marks a member as connected or offline, and returns the affected filter.
     pub(super) fn set_connected(
         &mut self,
         key: &str,
@@ -216,7 +214,7 @@ impl Groups {
         Some(filter)
     }
 
-    /// Notes the members in another place; gives the filter that is concerned.
+    /// Updates a destination's member counts, and returns the affected filter.
     pub(super) fn set_remote(&mut self, key: &str, remote: RemoteMembers) -> Option<Arc<str>> {
         let index = self.find_or_create(key)?;
         let group = self.groups.get_mut(index as usize)?;
@@ -235,17 +233,17 @@ impl Groups {
         self.remove_if_unused(index);
     }
 
-    /// The interest change that others must know before the group is heard everywhere.
+    /// The interest change that must be confirmed before the group is active cluster-wide.
     pub(super) fn seq_of(&self, key: &str) -> InterestSeq {
         self.of_key(key).map(|group| group.seq).unwrap_or_default()
     }
 
-    /// Whether there is anything to tell others.
+    /// Whether there are changes to advertise.
     pub(super) const fn has_untold(&self) -> bool {
         !self.untold.is_empty()
     }
 
-    /// Appends what others are to be told.
+    /// Appends the changes to advertise.
     pub(super) fn issue(&mut self, changes: &mut Vec<InterestChange>) {
         for index in std::mem::take(&mut self.untold) {
             let Some(group) = self.groups.get_mut(index as usize) else { continue };
@@ -284,7 +282,7 @@ impl Groups {
         Some(index)
     }
 
-    /// The members here have changed: others are to know by the next interest change.
+    /// Schedules the group's local membership for the next interest change.
     fn tell(&mut self, index: GroupIndex, next: InterestSeq) {
         let Some(group) = self.groups.get_mut(index as usize) else { return };
         group.seq = next;

@@ -1,4 +1,4 @@
-//! One group that a topic's messages go to: who of it may get them. Pure.
+//! The eligible members of one shared subscription group in a route. Pure.
 
 use std::sync::Arc;
 
@@ -11,15 +11,14 @@ use crate::interest::{Destination, SharedMembers};
 use crate::session::{SessionSlot, Sessions};
 use crate::types::NodeId;
 
-/// Which members are meant.
+/// Selects a subset of group members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// Those whose clients are connected.
+    /// Connected members.
     Connected,
-    /// Those of them that the replicated state does not serve: who gets messages of QoS 1 and 2
-    /// from engines.
+    /// Connected members that receive QoS 1 and 2 from engines, not from the replicated state.
     Live,
-    /// Those whose clients are not connected.
+    /// Offline members.
     Offline,
 }
 
@@ -33,22 +32,22 @@ impl Presence {
     }
 }
 
-/// A group as a route knows it: each message goes to one of its members.
+/// A group within a route. Each message goes to one member.
 #[derive(Debug)]
 pub(crate) struct SharedRoute {
     pub(crate) group: GroupIndex,
     pub(crate) key: Arc<str>,
-    /// Members here whose clients are connected, sorted by session.
+    /// Connected local members, sorted by session.
     pub(crate) connected: Vec<Target>,
-    /// Those of them that the replicated state does not serve; `None` when these are all.
+    /// The subset not served by the replicated state; `None` if it equals `connected`.
     live: Option<Vec<Target>>,
-    /// The others here.
+    /// Offline local members.
     pub(crate) offline: Vec<Target>,
-    /// Members here left out as they may not receive from the topic.
+    /// Local members that lack permission to receive the topic.
     pub(crate) denied: u64,
     /// Members elsewhere, in the order of their holders.
     remote: Vec<RemoteMembers>,
-    /// Where the members here stand among those.
+    /// The index in `remote` at which the local members sort.
     here_at: usize,
 }
 
@@ -86,7 +85,7 @@ impl SharedRoute {
         Self { group: index, key, connected, live, offline, denied, remote, here_at }
     }
 
-    /// What it adds to the size of its route.
+    /// The group's contribution to the route's cache cost.
     pub(super) fn size(&self) -> usize {
         self.connected.len() + self.offline.len() + self.remote.len()
     }
@@ -148,7 +147,7 @@ impl SharedRoute {
     }
 }
 
-/// The place of a position among these members; if it is behind them, lowers it by their number.
+/// Locates `position` among these members, or subtracts their count if it is beyond them.
 fn among(remote: &[RemoteMembers], position: &mut u32, presence: Presence) -> Option<MemberPlace> {
     for known in remote {
         let count = presence.of(known.members);

@@ -1,4 +1,4 @@
-//! Groups against the plain reading of the rules.
+//! Tests that compare shared subscription groups with a reference model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

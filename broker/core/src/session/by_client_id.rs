@@ -11,7 +11,7 @@ use crate::types::ClientId;
 /// A hash table moves all its entries when it grows, so there are many small ones.
 const TABLES: usize = 64;
 
-/// The slots of the sessions that have a name.
+/// Session slots by client ID.
 #[derive(Debug)]
 pub(super) struct ByClientId {
     tables: Box<[HashMap<ClientId, SessionSlot>]>,
@@ -43,7 +43,7 @@ impl ByClientId {
         earlier
     }
 
-    /// Removes the name if it is still this slot's.
+    /// Removes the client ID if it still maps to this slot.
     pub(super) fn remove(&mut self, client_id: &str, slot: SessionSlot) {
         let table = &mut self.tables[table_of(client_id)];
         match table.remove_entry(client_id) {

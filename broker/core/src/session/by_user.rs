@@ -1,4 +1,4 @@
-//! Finds the sessions of a user, so that a change of one user looks at no others. Pure.
+//! An index of sessions by user, so that a change to one user needs no full scan. Pure.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -7,7 +7,7 @@ use broker_policy::realm::name_of;
 
 use super::SessionSlot;
 
-/// A hash of a user's plain name, without realm or source. Different users may share one.
+/// A hash of a username without realm or provider. Collisions are possible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct UserHash(u32);
 
@@ -43,7 +43,7 @@ impl ByUser {
         users.iter().flat_map(|&user| self.slots_from(user, 0))
     }
 
-    /// The same of one user, from a slot on.
+    /// Like `slots`, for one user and starting at a given slot.
     pub(crate) fn slots_from(
         &self,
         user: UserHash,

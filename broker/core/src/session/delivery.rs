@@ -1,4 +1,4 @@
-//! A message on its way to one session. Pure.
+//! The delivery of a message to one session. Pure.
 
 use std::sync::Arc;
 
@@ -7,17 +7,16 @@ use super::state::DeliveryState;
 use crate::router::Message;
 use crate::types::{QoS, SubscriptionId};
 
-/// A message with what one session's Subscriptions make of it.
+/// A message with the delivery options from one session's subscriptions.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Delivery {
     pub(crate) message: Arc<Message>,
     pub(crate) qos: QoS,
     pub(crate) retain: bool,
     pub(crate) subscription_ids: Option<Box<[SubscriptionId]>>,
-    /// The Shared Subscription that it was given to the session for: `$share/name/filter`.
+    /// The shared subscription that it was delivered through: `$share/name/filter`.
     pub(crate) share: Option<Arc<str>>,
-    /// The message's number, or 0: what came both to where a session was and to where it is now has
-    /// the same.
+    /// The message number, or 0. Deduplicates copies that reach both engines in a handover.
     pub(crate) number: u64,
     /// When it was put into the queue.
     pub(crate) since: Since,

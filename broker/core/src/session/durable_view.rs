@@ -1,13 +1,13 @@
-//! What an engine knows of a session that the replicated state keeps. Pure data.
+//! An engine's local view of a durable session. Pure data.
 
 use std::sync::Arc;
 
 use crate::types::PacketId;
 
-/// What the engine knows of a durable session beside what every session has.
+/// The additional engine state of a durable session.
 #[derive(Debug)]
 pub(crate) struct DurableView {
-    /// Names its time on this connection.
+    /// Identifies the session's attachment to this connection.
     pub(crate) attachment: u64,
     /// The next message to read and send.
     pub(crate) next_seq: u64,
@@ -15,22 +15,22 @@ pub(crate) struct DurableView {
     pub(crate) sent_to: u64,
     /// Whether there may be messages from `next_seq` on.
     pub(crate) has_more: bool,
-    /// What the client did in this pass.
+    /// The client's acknowledgements in this event-loop iteration.
     pub(crate) acknowledged: Vec<u64>,
     pub(crate) received: Vec<u64>,
     pub(crate) releases: Vec<PacketId>,
-    /// Whether it stands among those with something of this pass.
+    /// Whether the session is listed as having changes in this iteration.
     pub(crate) is_marked: bool,
-    /// Retained messages on their way into the queue.
+    /// Retained messages proposed for the queue but not yet committed.
     pub(crate) delivering: usize,
-    /// Groups that the session is leaving: nothing is sent until the state knows, as what is not
-    /// sent goes to others.
+    /// Groups that the session is leaving. Sending pauses until the commit, because unsent messages
+    /// are reassigned to other members.
     pub(crate) leaving: usize,
-    /// The filters of SUBSCRIBEs on their way. The state may queue messages for them already.
+    /// The filters of pending SUBSCRIBEs. The state may already queue messages for them.
     pub(crate) asked: Vec<Arc<str>>,
     /// Whether the state has a will of this connection.
     pub(crate) has_will: bool,
-    /// Whether nothing was proposed yet that changes its Subscriptions: they are as the state has them.
+    /// Whether no subscription change has been proposed since the session was attached.
     pub(crate) is_as_attached: bool,
 }
 

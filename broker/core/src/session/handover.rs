@@ -1,15 +1,15 @@
-//! What a session knows of its own move between engines. Pure.
+//! The state of a session's handover between engines. Pure.
 
 use crate::types::Claim;
 
-/// Where a session stands that moves from one engine to another. Most never do.
+/// The progress of a handover. Most sessions never have one.
 #[derive(Debug, Default)]
 pub(crate) struct Handover {
-    /// The claim that it was given away under. What is left here collects messages for those who
-    /// don't know yet where the session is.
+    /// The claim that took the session over. The remaining stub collects messages from engines that
+    /// still route here.
     pub(crate) given: Option<Claim>,
-    /// The place in the queue for messages that are still to come from where the session was.
+    /// The queue position for messages still expected from the previous engine.
     pub(crate) joint: Option<usize>,
-    /// Everybody sends to the new place, which waits for what came here.
+    /// All engines now route to the new engine, which awaits the messages collected here.
     pub(crate) is_due: bool,
 }

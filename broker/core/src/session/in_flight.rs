@@ -10,13 +10,13 @@ use super::state::InFlightState;
 use super::{ReaderTag, Since};
 use crate::types::{PacketId, QoS};
 
-/// What the client owes.
+/// The acknowledgement expected from the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Awaits {
     PubAck,
     PubRec,
     PubComp,
-    /// Nothing; it keeps its place until those before it are done.
+    /// Complete. The entry remains until all earlier ones are complete.
     Nothing,
 }
 
@@ -31,7 +31,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Drops the message; gives how many bytes it had.
+    /// Drops the message and returns its size.
     fn let_go(&mut self) -> usize {
         self.delivery.take().map_or(0, |delivery| delivery.message.bytes())
     }
@@ -40,30 +40,30 @@ impl Entry {
 /// An acknowledgement that does not fit the message with its Packet Identifier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AckError {
-    /// No message in flight has it.
+    /// No in-flight message has this Packet Identifier.
     UnknownPacketId,
-    /// The message is of another QoS, or not that far.
+    /// The message has a different QoS or is at an earlier stage.
     WrongKind,
 }
 
-/// Something to send again on a new connection.
+/// A packet to resend on a new connection.
 #[derive(Debug)]
 pub(crate) enum Resend<'a> {
     Publish(PacketId, &'a Delivery),
     PubRel(PacketId),
 }
 
-/// Messages in flight, in the order of sending.
+/// In-flight messages, in send order.
 ///
-/// Packet Identifiers are given in sequence, so an identifier tells its place; a message that is
-/// acknowledged before an earlier one leaves a gap until that one is done.
+/// Packet Identifiers are sequential, so they determine an entry's position. An out-of-order
+/// acknowledgement leaves a gap until the earlier messages complete.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     entries: VecDeque<Entry>,
     next_packet_id: PacketId,
     /// Sent on this connection and not done: counts against the client's Receive Maximum.
     unacknowledged: usize,
-    /// Entries before this place are sent on this connection.
+    /// Entries before this index have been sent on this connection.
     sent: usize,
     /// Bytes of the messages that are kept.
     bytes: usize,
@@ -121,16 +121,16 @@ impl InFlight {
         self.entries.iter().filter_map(|entry| entry.delivery.as_ref())
     }
 
-    /// The messages of Shared Subscriptions that another client may get instead: of QoS 1 and not
-    /// acknowledged. [MQTT-4.8.2-5]
+    /// The unacknowledged QoS 1 shared subscription messages, which may be reassigned to another
+    /// client. [MQTT-4.8.2-5]
     pub(crate) fn into_shared(self) -> impl Iterator<Item = Delivery> {
         let is_owed = |entry: &Entry| entry.awaits == Awaits::PubAck;
         let deliveries = self.entries.into_iter().filter(is_owed).filter_map(|e| e.delivery);
         deliveries.filter(|delivery| delivery.share.as_deref().is_some_and(|it| !ReaderTag::is(it)))
     }
 
-    /// Whether a new message may be sent: everything older is sent, the client's window has room,
-    /// and the next identifier is free.
+    /// Whether a new message may be sent: all older ones are sent, the window has capacity, and the
+    /// next Packet Identifier is free.
     pub(crate) fn has_room(&self, window: u16) -> bool {
         self.unacknowledged < usize::from(window)
             && self.sent == self.entries.len()
@@ -152,13 +152,12 @@ impl InFlight {
         self.bytes
     }
 
-    /// Whether a message of so many bytes may be kept as well. One always may: whatever its size,
-    /// it must be possible to send it.
+    /// Whether another message of this size fits. The first always fits, so any size can be sent.
     pub(crate) const fn keeps(&self, bytes: usize, bytes_max: usize) -> bool {
         self.bytes == 0 || self.bytes + bytes <= bytes_max
     }
 
-    /// Takes in a message that is being sent now; [`Self::has_room`] must have said so.
+    /// Adds a message that is being sent. Requires [`Self::has_room`].
     pub(crate) fn push(&mut self, qos: QoS, delivery: Option<Delivery>, since: Since) -> PacketId {
         let packet_id = self.next_packet_id;
         self.next_packet_id = packet_id.next();
@@ -169,14 +168,13 @@ impl InFlight {
         packet_id
     }
 
-    /// Takes in a message of a durable session, whose place gives its identifier; what is sent
-    /// again comes the same way.
+    /// Adds a durable session's new or resent message, whose queue position determines its ID.
     #[inline]
     pub(crate) fn push_at(&mut self, packet_id: PacketId, qos: QoS) {
         self.push_entry(packet_id, awaits(qos));
     }
 
-    /// As [`Self::push_at`], for one that the client has: PUBREL is being sent.
+    /// Like [`Self::push_at`], for a message whose PUBREL is being sent.
     pub(crate) fn push_received(&mut self, packet_id: PacketId) {
         self.push_entry(packet_id, Awaits::PubComp);
     }
@@ -188,23 +186,22 @@ impl InFlight {
         self.unacknowledged += 1;
     }
 
-    /// How many more messages the client's window has room for.
+    /// The free capacity of the client's window.
     pub(crate) fn room(&self, window: u16) -> usize {
         usize::from(window).saturating_sub(self.unacknowledged)
     }
 
-    /// A new connection: everything is to be sent again.
+    /// Marks all entries for resending on a new connection.
     pub(crate) fn rewind(&mut self) {
         self.unacknowledged = 0;
         self.sent = 0;
         self.trim();
     }
 
-    /// The next thing to send again, if the window has room; counts as sent then.
+    /// Returns the next packet to resend and marks it sent, if the window has capacity.
     ///
-    /// `is_dead` tells of a message that cannot be sent any more; it is let go. (One whose Message
-    /// Expiry Interval has passed meanwhile is sent: its delivery has begun.)
-    /// Nothing is sent while `is_dead` gives `None`.
+    /// Messages that `is_dead` rejects are dropped. Expired messages are still sent, since their
+    /// delivery has started. Nothing is sent while `is_dead` returns `None`.
     pub(crate) fn resend(
         &mut self,
         window: u16,
@@ -242,7 +239,7 @@ impl InFlight {
         self.sent == self.entries.len()
     }
 
-    /// Takes back a message that could not be sent after all.
+    /// Removes a message that could not be sent.
     pub(crate) fn withdraw(&mut self, packet_id: PacketId) {
         let Some(at) = self.place(packet_id) else { return };
         if at < self.sent {
@@ -261,15 +258,15 @@ impl InFlight {
         }
     }
 
-    /// The next identifier is given to no message.
+    /// Skips the next Packet Identifier.
     pub(crate) fn skip_packet_id(&mut self) {
-        // One that is in flight still can't be jumped over.
+        // An identifier that is still in flight cannot be skipped.
         if self.entries.front().is_none_or(|front| front.packet_id != self.next_packet_id) {
             self.next_packet_id = self.next_packet_id.next();
         }
     }
 
-    /// Whether the client owes PUBACK or PUBREC for this identifier.
+    /// Whether a PUBACK or PUBREC is outstanding for this identifier.
     pub(crate) fn is_unanswered(&self, packet_id: PacketId) -> bool {
         let awaits = self.place(packet_id).map(|at| self.entries[at].awaits);
         matches!(awaits, Some(Awaits::PubAck | Awaits::PubRec))
@@ -280,7 +277,7 @@ impl InFlight {
         self.finish(packet_id, Awaits::PubAck)
     }
 
-    /// PUBREC that takes the message: PUBREL is to be sent.
+    /// Handles a successful PUBREC, after which PUBREL must be sent.
     pub(crate) fn receive(&mut self, packet_id: PacketId) -> Result<(), AckError> {
         let at = self.place(packet_id).ok_or(AckError::UnknownPacketId)?;
         let entry = &mut self.entries[at];
@@ -295,7 +292,7 @@ impl InFlight {
         }
     }
 
-    /// PUBREC that refuses the message: it is done.
+    /// Handles a PUBREC with an error code, which completes the message.
     pub(crate) fn refuse(&mut self, packet_id: PacketId) -> Result<(), AckError> {
         self.finish(packet_id, Awaits::PubRec)
     }
@@ -343,12 +340,12 @@ impl InFlight {
         if distance(first, last) + 1 == self.entries.len() {
             return None;
         }
-        // A session that moved here has left its gaps behind.
+        // A handover removes gaps, so fall back to a linear search.
         self.entries.iter().position(|entry| entry.packet_id == packet_id)
     }
 }
 
-/// A window that was larger than this gives its memory back when it is empty.
+/// A window above this capacity frees its memory when empty.
 const IDLE_CAPACITY_MAX: usize = 32;
 
 /// Steps from one identifier to another.

@@ -1,4 +1,4 @@
-//! The window, and exactly-once delivery as a property.
+//! Tests for the in-flight window, including an exactly-once property test.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! QoS 2 messages received and not released: what makes "exactly once" of a repetition. Pure.
+//! Deduplication of inbound QoS 2 messages that await PUBREL. Pure.
 //!
 //! Spec: MQTT 5.0 section 4.3.3.
 
@@ -7,14 +7,14 @@ use std::collections::VecDeque;
 use super::on_demand::Unwritten;
 use crate::types::PacketId;
 
-/// Packet Identifiers between PUBREC and PUBCOMP, in the order of arrival.
+/// Packet Identifiers between PUBREC and PUBCOMP, in arrival order.
 ///
-/// Those of one connection are bounded by the Receive Maximum told to the client; all of them, and in
-/// 3.1.1, by there being 65,535 identifiers.
+/// The server's Receive Maximum bounds them per connection. In total, and in MQTT 3.1.1, the bound
+/// is 65,535.
 #[derive(Debug, Default)]
 pub(crate) struct InboundQoS2 {
     ids: VecDeque<PacketId>,
-    /// So many at the front came by earlier connections.
+    /// Number of leading entries from earlier connections.
     earlier: usize,
 }
 
@@ -23,13 +23,13 @@ impl Unwritten for InboundQoS2 {
 }
 
 impl InboundQoS2 {
-    /// Those that came by this connection: the client counts no others. Spec: MQTT 5.0 section 4.9.
+    /// Entries from this connection, which use the client's quota. Spec: MQTT 5.0 section 4.9.
     pub(crate) fn len_of_connection(&self) -> usize {
         self.ids.len() - self.earlier
     }
 
     pub(crate) fn contains(&self, id: PacketId) -> bool {
-        // Nearly every identifier is new. Without an early exit the compiler compares many at once.
+        // Nearly every identifier is new. Without an early exit, the loop is vectorised.
         self.ids.iter().fold(false, |is_found, other| is_found | (*other == id))
     }
 
@@ -38,8 +38,7 @@ impl InboundQoS2 {
         self.ids.push_back(id);
     }
 
-    /// Takes the identifier out; `false` when it was not there. Clients release in order, so the
-    /// first is looked at first.
+    /// Removes the identifier; `false` if absent. Checks the front first: clients release in order.
     pub(crate) fn remove(&mut self, id: PacketId) -> bool {
         let at = match self.ids.front() == Some(&id) {
             true => Some(0),
@@ -54,7 +53,7 @@ impl InboundQoS2 {
         self.ids.iter().copied().collect()
     }
 
-    /// Of a session that goes on with a new connection.
+    /// Restores the set for a session that resumes on a new connection.
     pub(crate) fn from_state(ids: Vec<PacketId>) -> Self {
         Self { earlier: ids.len(), ids: ids.into() }
     }

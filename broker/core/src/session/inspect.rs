@@ -1,4 +1,4 @@
-//! Parts of a session as the admin API shows them. Pure.
+//! Conversion of session data to admin API types. Pure.
 
 use broker_admin_api::{ClientDetail, ClientDrops, QueuedMessage, SubscriptionDetail};
 
@@ -7,8 +7,8 @@ use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
-/// When something began, in Unix seconds: small enough for the padding of a queue's entry. It is
-/// neither stored nor sent, so it is unknown after a restart or a move.
+/// A start time in Unix seconds, small enough to fit in a queue entry's padding. It is neither
+/// stored nor sent, so it is unknown after a restart or handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Since(pub(crate) u32);
 
@@ -38,7 +38,7 @@ pub(crate) fn unix_seconds(at: Millis) -> Option<i64> {
     i64::try_from(at.0 / 1_000).ok().filter(|_| at != Millis::NEVER)
 }
 
-/// As many Subscriptions as an answer holds.
+/// The subscriptions, truncated to the response limit.
 pub(crate) fn filters<'a>(
     all: impl Iterator<Item = (&'a str, SubscriptionOptions)>,
 ) -> Vec<SubscriptionDetail> {

@@ -1,7 +1,7 @@
-//! Sessions: what is kept for a client beyond its Network Connection. Pure.
+//! MQTT sessions: client state that can outlive a connection. Pure.
 //!
-//! Layer: above topics and messages, below the engine, which moves bytes between sessions and
-//! connections. Spec: MQTT 5.0 section 4.1.
+//! Built on topics and messages. The engine moves data between sessions and connections. Spec: MQTT
+//! 5.0 section 4.1.
 
 mod by_client_id;
 mod by_user;
@@ -54,7 +54,7 @@ use crate::types::{Claim, ClientId, Millis, QoS, SubscriptionId};
 /// Index of a session in its engine.
 pub(crate) type SessionSlot = u32;
 
-/// A Subscription as its session knows it.
+/// A session's subscription.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Subscription {
     pub(crate) filter: Arc<str>,
@@ -62,15 +62,15 @@ pub(crate) struct Subscription {
     pub(crate) id: Option<SubscriptionId>,
 }
 
-/// Retained messages that a Subscription is still to be sent.
+/// A cursor over the retained messages still to be sent for a subscription.
 #[derive(Debug)]
 pub(crate) struct RetainedCursor {
     pub(crate) filter: Arc<str>,
     pub(crate) options: SubscriptionOptions,
     pub(crate) id: Option<SubscriptionId>,
-    /// The topic looked at last.
+    /// The last topic visited.
     pub(crate) after: Option<Box<str>>,
-    /// The only topic that is meant.
+    /// Restricts the search to one topic.
     pub(crate) topic: Option<Box<str>>,
 }
 
@@ -82,51 +82,51 @@ impl Unwritten for VecDeque<RetainedCursor> {
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) client_id: ClientId,
-    /// Tells it from others that had or will have its slot.
+    /// Distinguishes sessions that reuse the same slot.
     pub(crate) serial: u32,
     pub(crate) claim: Claim,
     pub(crate) identity: Identity,
     pub(crate) authorizer: Authorizer,
-    /// Whether messages wait, or may be sent again, that were let in under other rights.
+    /// Whether queued or in-flight messages were authorised under earlier ACLs.
     pub(crate) is_recheck_due: bool,
-    /// Whether it may hold Subscriptions that other rights allowed: for a moment after a new policy.
+    /// Whether its subscriptions have yet to be checked against a new policy.
     pub(crate) has_unchecked_filters: bool,
     pub(crate) connection: Option<ConnectionSlot>,
     /// When its client connected last.
     pub(crate) connected_at: Since,
-    /// What this engine has dropped since then. The connection counts what was too large.
+    /// Messages dropped by this engine since then. The connection counts oversized ones.
     pub(crate) drops: OnDemand<ClientDrops>,
     /// Session Expiry Interval in seconds; `u32::MAX` for never.
     pub(crate) expiry_seconds: u32,
-    /// When it ends unless the client comes back; `NEVER` while it is connected.
+    /// The expiry time; `NEVER` while the client is connected.
     pub(crate) expires_at: Millis,
     pub(crate) subscriptions: Subscriptions<Subscription>,
     pub(crate) in_flight: OnDemand<InFlight>,
-    /// What of the bytes in flight is in the engine's total.
+    /// The in-flight bytes already included in the engine's total.
     pub(crate) in_flight_counted: u64,
     pub(crate) queue: OnDemand<Queue>,
     pub(crate) inbound_qos2: OnDemand<InboundQoS2>,
     /// At most one for each Subscription.
     pub(crate) retained_cursors: OnDemand<VecDeque<RetainedCursor>>,
-    /// Whether it is among those whose search for retained messages goes on in a later pass.
+    /// Whether its retained message search continues in a later event-loop iteration.
     pub(crate) is_searching: bool,
-    /// What the client was last told to lack a right for, as a checksum.
+    /// A checksum of the last ACL denial reported for the client.
     pub(crate) denied: Option<u32>,
     pub(crate) will: Option<Box<Will>>,
     /// When the will of a lost connection is published; `NEVER` while it is connected.
     pub(crate) will_at: Millis,
-    /// When its entry in the timers is due.
+    /// The deadline of its timer entry.
     pub(crate) timer_at: Millis,
-    /// Of a session that the replicated state keeps: where the engine is in it.
+    /// The engine's delivery progress, for a durable session.
     pub(crate) durable: Option<Box<DurableView>>,
-    /// Where it stands between two engines, if it does.
+    /// Present during a handover between engines.
     pub(crate) handover: Option<Box<Handover>>,
-    /// While messages may be under way that its latest Subscriptions are too new for.
+    /// Present while its newest subscriptions may have missed messages in transit.
     pub(crate) new_subscriptions: Option<Box<NewSubscriptions>>,
 }
 
 impl Session {
-    /// Whether it holds its Client Identifier: it is neither given away nor a caller's.
+    /// Whether it owns its client ID, unlike a handed-over session or an HTTP caller's.
     pub(crate) fn has_claim(&self) -> bool {
         self.given_away().is_none() && !self.client_id.is_http()
     }
@@ -136,8 +136,8 @@ impl Session {
         self.expiry_seconds > 0
     }
 
-    /// Whether a message of the durable queue may go to the client. The state knows no rights, so it goes
-    /// on queueing for a Subscription whose right was removed while the client was away.
+    /// Whether a message from the durable queue may be delivered. The replicated state ignores
+    /// ACLs, so it keeps queueing for an offline client's subscription that is no longer allowed.
     #[inline]
     pub(crate) fn may_take_queued(&self, topic: &str, qos: QoS) -> bool {
         let asked = self.durable.iter().flat_map(|view| &view.asked);
@@ -145,22 +145,22 @@ impl Session {
         let wants = |filter: &Arc<str>| {
             TopicFilter::parse_unbounded(filter).is_ok_and(|it| matches(it.filter(), topic))
         };
-        // The second right also covers what a client has unsubscribed from, and saves the search.
+        // The second permission also covers unsubscribed filters, and avoids the search.
         self.authorizer.allows(Action::Receive, topic)
             && (self.authorizer.allows_subscription(topic, qos) || filters.any(wants))
     }
 
-    /// Whether the client may receive a message that has waited for it.
+    /// Whether the client is still authorised to receive a queued message.
     pub(crate) fn may_still_receive(&self, delivery: &Delivery) -> bool {
         !self.is_recheck_due || self.authorizer.allows(Action::Receive, delivery.message.topic())
     }
 
-    /// The claim that it was given away under: this is no session any more, but what is left of one.
+    /// The claim that took the session over, if this is only the remaining stub.
     pub(crate) fn given_away(&self) -> Option<Claim> {
         self.handover.as_ref().and_then(|handover| handover.given)
     }
 
-    /// Whether a Subscription that it holds counts.
+    /// Whether an existing subscription is still authorised.
     pub(crate) fn may_hold(&self, filter: &str) -> bool {
         !self.has_unchecked_filters || self.authorizer.allows(Action::Subscribe, filter)
     }

@@ -1,52 +1,52 @@
-//! What a session remembers while its Subscriptions are new. Pure.
+//! Tracks new subscriptions, which may race with retained message commits. Pure.
 
 use std::sync::Arc;
 
 use crate::topic::matches;
 use crate::types::Millis;
 
-/// Most new Subscriptions that are told apart. A client with more may get a retained message twice.
+/// Maximum new subscriptions tracked individually. Beyond it, retained messages may be duplicated.
 const FILTERS_MAX: usize = 64;
 
-/// Most values that are remembered each way.
+/// Maximum values per list.
 const VALUES_MAX: usize = 4096;
 
-/// What a topic was given: the payload by its digest.
+/// A topic and a payload digest.
 #[derive(Debug, PartialEq, Eq)]
 struct Value {
     topic: Box<str>,
     payload: u64,
 }
 
-/// Some Subscriptions of a session are so new that a message may be about to be retained which was
-/// published before they were heard of.
+/// A session's recent subscriptions, which may have missed a retained message that was published
+/// before they propagated and is not yet committed.
 #[derive(Debug, Default)]
 pub(crate) struct NewSubscriptions {
-    /// From then on they are as good as old ones.
+    /// When tracking ends.
     pub(crate) until: Millis,
-    /// Filters, each with the latest change of the retained messages before it was searched for.
+    /// Each filter, with the retained store's change number when its search started.
     filters: Vec<(Arc<str>, u64)>,
-    /// The same of all others, where there are more new ones.
+    /// The change number for filters beyond the limit.
     others: Option<u64>,
     /// Values that the session got live, and that are not retained yet.
     live: Vec<Value>,
-    /// Values that it got as they were retained, before they came live.
+    /// Values delivered from the retained store before their live copy arrived.
     early: Vec<Value>,
     /// Live values equal to an early one. Each is either its late copy or a new publish, so a commit
     /// may or may not follow. The topic's next value ends the doubt.
     repeated: Vec<Value>,
-    /// While a moved session waits for its rest: the latest change when it arrived.
+    /// The change number on arrival, while a moved session awaits its remaining messages.
     pub(crate) arrived: Option<u64>,
 }
 
 impl NewSubscriptions {
-    /// The session subscribes to a filter, perhaps anew: what it had before counts no more.
+    /// Resets a filter's state on subscribe or resubscribe.
     pub(crate) fn subscribed(&mut self, filter: &str) {
         self.live.retain(|value| !matches(filter, &value.topic));
         self.repeated.retain(|value| !matches(filter, &value.topic));
     }
 
-    /// The search for a filter's retained messages begins.
+    /// Records the start of a filter's retained message search.
     pub(crate) fn searched(&mut self, filter: &Arc<str>, change: u64) {
         if self.others.is_some() {
             return;
@@ -76,7 +76,7 @@ impl NewSubscriptions {
         !self.filters.is_empty()
     }
 
-    /// The session gets a value live.
+    /// Records a live delivery.
     pub(crate) fn got_live(&mut self, topic: &str, payload: u64) {
         self.repeated.retain(|value| *value.topic != *topic);
         match take(&mut self.early, topic, payload) {
@@ -102,12 +102,12 @@ impl NewSubscriptions {
         }
     }
 
-    /// The session gets a value as it is retained now.
+    /// Records a delivery from the retained store.
     pub(crate) fn given(&mut self, topic: &str, payload: u64) {
         note(&mut self.early, topic, payload);
     }
 
-    /// A value is retained; whether the session had it live.
+    /// Handles a newly retained value. Returns whether it was already delivered live.
     pub(crate) fn has_had(&mut self, topic: &str, payload: u64) -> bool {
         let had = take(&mut self.live, topic, payload) || take(&mut self.repeated, topic, payload);
         self.repeated.retain(|value| *value.topic != *topic);

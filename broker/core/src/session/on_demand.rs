@@ -1,19 +1,18 @@
-//! Parts that most sessions never need, without memory until they are changed. Pure.
+//! A lazily allocated box for rarely used session fields. Pure.
 
 use std::ops::{Deref, DerefMut};
 
-/// A part of a session that is read as if it were there, and is allocated when it is first
-/// changed: an idle session owns a pointer of it.
+/// A value that reads as its default and is allocated on first write. Unused, it costs a pointer.
 #[derive(Debug)]
 pub(crate) struct OnDemand<T>(Option<Box<T>>);
 
-/// What is read before anything was written.
+/// Provides the value to read before the first write.
 pub(crate) trait Unwritten: Default + 'static {
     const UNWRITTEN: &'static Self;
 }
 
 impl<T: Unwritten> OnDemand<T> {
-    /// The part if anything was ever written to it.
+    /// The value, if allocated.
     pub(crate) fn written(&mut self) -> Option<&mut T> {
         self.0.as_deref_mut()
     }

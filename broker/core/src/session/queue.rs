@@ -1,4 +1,4 @@
-//! Messages that wait for the client, or for room in its window. Pure.
+//! A session's queue of messages that await a connection or in-flight capacity. Pure.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -11,7 +11,7 @@ use super::state::DeliveryState;
 pub(crate) struct Queue {
     deliveries: VecDeque<Delivery>,
     bytes: usize,
-    /// Whether messages were lost since it was empty.
+    /// Whether messages were dropped since the queue was last empty.
     is_dropping: bool,
 }
 
@@ -20,10 +20,10 @@ impl Unwritten for Queue {
         &Self { deliveries: VecDeque::new(), bytes: 0, is_dropping: false };
 }
 
-/// A queue that was larger than this gives its memory back when it is empty.
+/// A queue above this capacity frees its memory when empty.
 const IDLE_CAPACITY_MAX: usize = 32;
 
-/// What a queue may hold.
+/// A queue's capacity limits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueLimits {
     pub(crate) messages_max: usize,
@@ -31,7 +31,7 @@ pub(crate) struct QueueLimits {
 }
 
 impl Queue {
-    /// The queue of a session that moved here; limits hold for what comes later.
+    /// Restores a moved session's queue. Limits apply only to later messages.
     pub(crate) fn from_state(state: Vec<DeliveryState>) -> Self {
         let deliveries: VecDeque<_> = state.into_iter().map(Delivery::from_state).collect();
         let bytes = deliveries.iter().map(|delivery| delivery.message.bytes()).sum();
@@ -58,13 +58,13 @@ impl Queue {
         self.bytes
     }
 
-    /// Whether a message of so many bytes fits. An empty queue takes a message of any size.
+    /// Whether a message of this size fits. An empty queue accepts any size.
     pub(crate) fn takes(&self, bytes: usize, limits: QueueLimits) -> bool {
         let is_too_much = self.bytes + bytes > limits.bytes_max && !self.deliveries.is_empty();
         self.deliveries.len() < limits.messages_max && !is_too_much
     }
 
-    /// Adds a message, unless the queue is full: then says so with `false`.
+    /// Appends a message. Returns `false` if the queue is full.
     #[must_use]
     pub(crate) fn push(&mut self, delivery: Delivery, limits: QueueLimits) -> bool {
         if !self.takes(delivery.message.bytes(), limits) {
@@ -75,7 +75,7 @@ impl Queue {
         true
     }
 
-    /// Takes out the first messages, as many as are meant.
+    /// Removes and returns the first `count` messages.
     pub(crate) fn take_first(&mut self, count: usize) -> Vec<Delivery> {
         let left = self.deliveries.split_off(count.min(self.deliveries.len()));
         let taken = std::mem::replace(&mut self.deliveries, left);
@@ -83,8 +83,7 @@ impl Queue {
         taken.into()
     }
 
-    /// Puts messages in at a place. Those behind it that are among them too, by their number, go.
-    /// Limits hold for what comes later.
+    /// Inserts messages at `at`, ignoring limits, and removes later duplicates by message number.
     pub(crate) fn join(&mut self, at: usize, messages: Vec<Delivery>) {
         let behind = self.deliveries.split_off(at.min(self.deliveries.len()));
         let known: HashSet<u64> = messages.iter().map(|delivery| delivery.number).collect();
@@ -95,17 +94,17 @@ impl Queue {
         self.bytes = self.deliveries.iter().map(|delivery| delivery.message.bytes()).sum();
     }
 
-    /// A message for the session is lost. Whether it is the first since the queue was empty.
+    /// Records a drop. Returns whether it is the first since the queue was last empty.
     pub(crate) const fn begins_to_drop(&mut self) -> bool {
         !std::mem::replace(&mut self.is_dropping, true)
     }
 
-    /// Whether the next message would be refused, if it is not a large one.
+    /// Whether even a small message would be rejected.
     pub(crate) fn is_full(&self, limits: QueueLimits) -> bool {
         self.deliveries.len() >= limits.messages_max || self.bytes >= limits.bytes_max
     }
 
-    /// Takes out the messages that are meant, in order.
+    /// Removes and returns the matching messages, in order.
     pub(crate) fn take(&mut self, is_meant: impl Fn(&Delivery) -> bool) -> Vec<Delivery> {
         let all = std::mem::take(&mut self.deliveries).into_iter();
         let (taken, left): (VecDeque<_>, VecDeque<_>) = all.partition(is_meant);
@@ -114,12 +113,12 @@ impl Queue {
         taken.into()
     }
 
-    /// The message that has waited longest.
+    /// The oldest message.
     pub(crate) fn front(&self) -> Option<&Delivery> {
         self.deliveries.front()
     }
 
-    /// Takes the message that has waited longest.
+    /// Removes the oldest message.
     pub(crate) fn pop(&mut self) -> Option<Delivery> {
         let delivery = self.deliveries.pop_front()?;
         self.bytes -= delivery.message.bytes();

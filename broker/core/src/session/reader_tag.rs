@@ -1,10 +1,10 @@
-//! Names the reader of a stream that a message is on its way to. Pure.
+//! The tag that identifies a delivery's stream reader. Pure.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// No Topic Filter has it. [MQTT-4.7.3-2]
+/// Cannot occur in a Topic Filter. [MQTT-4.7.3-2]
 const MARK: char = '\0';
 
 /// A reader's whole Topic Filter, and the prefix of the topics that it is sent.

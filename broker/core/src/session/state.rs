@@ -1,4 +1,4 @@
-//! A session on its way to another worker or node. Pure data.
+//! Serialisable session state, for handover to another worker or node. Pure data.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
 use crate::types::{ClientId, PacketId, QoS, SubscriptionId};
 
-/// Everything a session is made of. Spec: MQTT 5.0 section 4.1.
+/// The complete state of a session. Spec: MQTT 5.0 section 4.1.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SessionState {
-    /// Whose it is.
+    /// The client ID.
     pub client_id: ClientId,
-    /// The user it acts as.
+    /// The session's user.
     pub username: Option<Arc<str>>,
     /// Session Expiry Interval in seconds; `u32::MAX` for never.
     pub expiry_seconds: u32,
@@ -21,7 +21,7 @@ pub struct SessionState {
     pub subscriptions: Vec<SubscriptionState>,
     /// QoS 1 and 2 messages sent and not completely acknowledged, in the order of sending.
     pub in_flight: Vec<InFlightState>,
-    /// The Packet Identifier for the next message, so that none in use is given again.
+    /// The next Packet Identifier, which avoids reusing one in flight.
     pub next_packet_id: PacketId,
     /// Messages that wait to be sent, in order.
     pub queue: Vec<DeliveryState>,
@@ -29,12 +29,12 @@ pub struct SessionState {
     pub inbound_qos2: Vec<PacketId>,
 }
 
-/// Bytes counted for a message beside its own: what the encoding and the identifiers take.
+/// Per-message overhead for encoding and identifiers.
 const DELIVERY_BYTES: usize = 64;
 
 impl SessionState {
-    /// Drops messages until those left take no more than `bytes_max`: first the oldest that wait,
-    /// then, where that is not enough, the latest in flight. Gives how many were dropped.
+    /// Drops messages until the rest fit in `bytes_max`: first the oldest queued, then the newest
+    /// in flight. Returns the number dropped.
     pub fn drop_messages_beyond(&mut self, bytes_max: usize) -> usize {
         let in_flight = self.in_flight.iter().filter_map(|entry| entry.delivery.as_ref());
         let mut bytes: usize = self.queue.iter().chain(in_flight).map(DeliveryState::bytes).sum();
@@ -76,7 +76,7 @@ pub struct SubscriptionState {
     pub id: Option<SubscriptionId>,
 }
 
-/// A message on its way to the client.
+/// An outgoing message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct DeliveryState {
     /// The message.
@@ -87,12 +87,12 @@ pub struct DeliveryState {
     pub retain: bool,
     /// Identifiers of the Subscriptions that it matched.
     pub subscription_ids: Vec<SubscriptionId>,
-    /// The Shared Subscription that it was given to the session for, whose other members get it
-    /// should the session end before the client has it.
+    /// The shared subscription that it was delivered through. It is reassigned to another member if
+    /// the session ends first.
     pub share: Option<Arc<str>>,
 }
 
-/// A part of the rest that a session's previous engine sends to its new one.
+/// Follow-up data that a session's previous engine sends to its new one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum RestMessage {
     /// A message that reached the previous engine during the move.
@@ -107,14 +107,14 @@ pub enum RestMessage {
     Retained(Box<RetainedProgress>),
 }
 
-/// How far a session's Subscriptions have been served with retained messages.
+/// The progress of retained message delivery for a session's subscriptions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetainedProgress {
     /// Unfinished searches: the filter, and the last topic visited.
     pub(crate) searches: Vec<(Arc<str>, Option<Box<str>>)>,
     /// Filters that may still miss a message which is being committed.
     pub(crate) new_filters: Vec<Arc<str>>,
-    /// How much longer they may, in milliseconds.
+    /// The remaining tracking time, in milliseconds.
     pub(crate) millis_left: u64,
     /// Topics and digests of values that were delivered live and are not retained yet.
     pub(crate) live: Vec<(Box<str>, u64)>,
@@ -125,6 +125,6 @@ pub struct RetainedProgress {
 pub struct InFlightState {
     /// Its Packet Identifier.
     pub packet_id: PacketId,
-    /// The message, until a PUBREC makes it unneeded; then PUBREL is what is sent again.
+    /// The message; `None` after PUBREC, when PUBREL is resent instead.
     pub delivery: Option<DeliveryState>,
 }

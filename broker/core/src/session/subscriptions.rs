@@ -1,4 +1,4 @@
-//! A session's Subscriptions, in a list, found by filter. Pure.
+//! A session's subscription list, with lookup by filter. Pure.
 
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::{Subscription, SubscriptionState};
 
-/// Up to so many are looked through one by one, which is as fast and takes no memory.
+/// Lists up to this length use linear search, which is as fast and needs no index.
 const LOOKED_THROUGH_MAX: usize = 32;
 
-/// What has a Topic Filter.
+/// An item with a Topic Filter.
 pub(crate) trait Filtered {
     fn filter(&self) -> &Arc<str>;
 }
@@ -32,7 +32,7 @@ pub(crate) struct Subscriptions<T>(Form<T>);
 
 #[derive(Debug, Clone)]
 enum Form<T> {
-    /// Without spare room, since every session pays for it.
+    /// Has no spare capacity, to keep sessions small.
     Few(Box<[T]>),
     Many(Box<Many<T>>),
 }
@@ -40,7 +40,7 @@ enum Form<T> {
 #[derive(Debug, Clone)]
 struct Many<T> {
     list: Vec<T>,
-    /// The place of each filter.
+    /// The index of each filter.
     places: HashMap<Arc<str>, usize>,
 }
 
@@ -76,7 +76,7 @@ impl<T: Filtered> Subscriptions<T> {
         }
     }
 
-    /// Adds one whose filter is new.
+    /// Adds a subscription with a new filter.
     pub(crate) fn push(&mut self, subscription: T) {
         match &mut self.0 {
             Form::Few(list) => {
@@ -92,7 +92,7 @@ impl<T: Filtered> Subscriptions<T> {
         }
     }
 
-    /// Puts one in the place of another with the same filter, which is given back.
+    /// Replaces a subscription with the same filter, and returns the old one.
     pub(crate) fn replace(&mut self, at: usize, subscription: T) -> T {
         match &mut self.0 {
             Form::Few(list) => std::mem::replace(&mut list[at], subscription),
@@ -100,7 +100,6 @@ impl<T: Filtered> Subscriptions<T> {
         }
     }
 
-    /// Takes one out; the last one gets its place.
     pub(crate) fn swap_remove(&mut self, at: usize) -> T {
         match &mut self.0 {
             Form::Few(few) => {

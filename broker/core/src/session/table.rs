@@ -32,7 +32,7 @@ impl Sessions {
         self.serial
     }
 
-    /// Adds a session; there must be none of its Client Identifier. A caller's gets no name.
+    /// Adds a session with an unused client ID. HTTP callers are not indexed by client ID.
     pub(crate) fn insert(&mut self, session: Session) -> SessionSlot {
         let client_id = session.client_id.clone();
         let slot = self.slots.vacant() as SessionSlot;
@@ -62,7 +62,7 @@ impl Sessions {
         self.by_user.slots(&hashes).filter_map(|slot| self.get(slot)).collect()
     }
 
-    /// The sessions that a change of the policy concerns.
+    /// The sessions affected by a policy change.
     pub(crate) fn concerned_by(&self, renewal: &Renewal<'_>) -> Vec<SessionSlot> {
         let Some(users) = renewal.only_users().map(UserHash::all) else {
             return self.iter().map(|(slot, _)| slot).collect();
@@ -75,7 +75,7 @@ impl Sessions {
             .collect()
     }
 
-    /// The session keeps its slot, but another one may have its Client Identifier from now on.
+    /// Frees the client ID for another session. This session keeps its slot.
     pub(crate) fn forget_name(&mut self, slot: SessionSlot) {
         let Some(session) = self.slots.get(slot as usize) else { return };
         self.by_client_id.remove(session.client_id.as_str(), slot);
@@ -98,7 +98,7 @@ impl Sessions {
         self.slots.capacity()
     }
 
-    /// Sessions with a name.
+    /// Number of sessions indexed by client ID.
     pub(crate) fn len(&self) -> usize {
         self.by_client_id.len()
     }

@@ -1,4 +1,4 @@
-//! What applying a batch looks at beside the sessions, and what comes of it. Pure data.
+//! The context and results of applying a batch of operations. Pure data.
 
 use std::sync::Arc;
 
@@ -12,51 +12,51 @@ use crate::router::Message;
 use crate::stored::StoredMessage;
 use crate::types::ClientId;
 
-/// What else of the replicated state operations look at or change.
+/// The other parts of the replicated state that operations read or change.
 pub struct ApplyContext<'a> {
     /// The log entry.
     pub log_index: u64,
-    /// The policy as of the entry: a will is published if its user may.
+    /// The policy at this entry, used to authorise wills.
     pub policy: &'a Policy,
-    /// Sets or takes away a retained message; false when there is no room for it.
+    /// Sets or clears a retained message. Returns false if the store is full.
     pub retain: &'a mut dyn FnMut(RetainedChange) -> bool,
-    /// Whether a message is what its topic retains now; `None` without
+    /// Whether a message is its topic's current retained message; `None` without
     /// [`Feature::CurrentRetainedOnly`].
     pub is_retained: Option<&'a dyn Fn(&Message) -> bool>,
 }
 
-/// A session that has something to send.
+/// A session with messages to send.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ready {
     /// Where its client is connected.
     pub holder: SessionHolder,
-    /// Whose session.
+    /// The session's client ID.
     pub client_id: ClientId,
 }
 
-/// Whom a message is for beside the state's sessions.
+/// The non-durable recipients of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LiveAudience {
-    /// Everybody who is not in the state, also in groups.
+    /// All non-durable subscribers, including group members.
     Others {
-        /// Whose will it is.
+        /// The publisher's client ID.
         client_id: ClientId,
-        /// Groups that have it already: a member in the state was chosen.
+        /// Groups that a durable member has already served.
         served: Vec<Arc<str>>,
     },
-    /// A member of this group who is not in the state. The state takes it back when there is none.
+    /// One non-durable member of this group. Without one, the message returns to the state.
     Group(Arc<str>),
 }
 
-/// A message that a node is to send to those who are not in the state: a will, or what was left to
-/// its group.
+/// A message for a node to deliver to non-durable subscribers, such as a will or a reassigned
+/// shared subscription message.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LiveMessage {
-    /// The node that proposed what led to it.
+    /// The proposing node.
     pub node: crate::types::NodeId,
-    /// Its process: one that reads the entry again after a start does not send it again.
+    /// Its process start time, so that log replay after a restart does not resend the message.
     pub start: u64,
-    /// Whom it is for.
+    /// The recipients.
     pub audience: LiveAudience,
     /// The message.
     pub message: StoredMessage,
@@ -64,33 +64,31 @@ pub struct LiveMessage {
     pub will_at: Option<crate::types::Millis>,
 }
 
-/// Messages that were not kept or not published, for the counters of the node that proposed what led
-/// to it.
+/// Dropped messages, for the proposing node's metrics.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Drops {
-    /// A session had no room; counted for each.
+    /// Drops due to a full queue, counted per session.
     pub queue_full: u64,
-    /// Whose message it was may not publish any more: a will, or one that was delayed.
+    /// Wills and delayed messages whose publisher is no longer authorised.
     pub publish_denied: u64,
-    /// One that was delayed, or left to its group, has expired.
+    /// Delayed or reassigned messages that have expired.
     pub expired: u64,
-    /// Sessions that begin to lose messages, as they have no room: each is told once until its queue has
-    /// been empty.
+    /// Sessions whose full queue has started dropping. Reported once until the queue empties.
     pub dropping: Vec<ClientId>,
-    /// The dropped deliveries one by one, if a feed or a trace wants them.
+    /// Each dropped delivery, if a feed or a trace needs them.
     pub undelivered: Vec<Undelivered>,
 }
 
-/// What came of a batch.
+/// The result of applying a batch.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct SessionBatchResult {
     /// One for each operation, in order.
     pub outcomes: Vec<OperationOutcome>,
-    /// Sessions with new messages whose clients are connected, wherever.
+    /// Connected sessions, on any node, that have new messages.
     pub ready: Vec<Ready>,
-    /// Wills, delayed messages and others for everybody else.
+    /// Wills, delayed messages and other messages for non-durable subscribers.
     pub live: Vec<LiveMessage>,
-    /// What nobody got.
+    /// The dropped messages.
     pub drops: Drops,
     /// Whether [`Drops::undelivered`] is filled.
     pub(super) lists_undelivered: bool,

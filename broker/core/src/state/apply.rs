@@ -16,11 +16,11 @@ use super::{
 use crate::session::SubscriptionState;
 use crate::types::Millis;
 
-/// Proposers that are remembered; the one that started first is forgotten beyond that.
+/// Maximum tracked proposers. The earliest started is evicted first.
 const PROPOSERS_MAX: usize = 1024;
 
 impl ReplicatedState {
-    /// Applies a batch; the second time it changes nothing and answers the same.
+    /// Applies a batch. A duplicate changes nothing and returns the same outcomes.
     pub fn apply<'a>(
         &'a self,
         batch: &SessionBatch,
@@ -57,7 +57,7 @@ pub(super) struct Applying<'a> {
     pub(super) limits: SessionLimits,
     pub(super) context: ApplyContext<'a>,
     pub(super) applied: SessionBatchResult,
-    /// Whether the store's coverage is that of this batch's policy.
+    /// Whether the cached set of validated topics matches this batch's policy.
     pub(super) knows_coverage: bool,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Applying<'a> {
         }
     }
 
-    /// Looks who proposes. Gives the outcomes if the batch is not to be applied.
+    /// Checks the batch's origin. Returns the outcomes if the batch is a duplicate or stale.
     fn begin(&mut self, operations: &[u8]) -> Option<Vec<OperationOutcome>> {
         let BatchOrigin { node, start, seq, settled } = self.origin;
         let known = self.control.proposers.get(&node).map(|proposer| proposer.start);
@@ -204,7 +204,7 @@ impl<'a> Applying<'a> {
         }
     }
 
-    /// The connection is gone; `live` are the session's groups that others go on with.
+    /// Detaches a session. `live` lists its groups with connected non-durable members.
     fn detach(
         &mut self,
         session: SessionRef<'_>,
@@ -220,7 +220,7 @@ impl<'a> Applying<'a> {
         OperationOutcome::Done
     }
 
-    /// Whether the session is still this connection's.
+    /// Whether the session is still attached to this connection.
     pub(super) fn is_current(&self, session: SessionRef<'_>) -> bool {
         let shard = self.store.sessions.shard(session.client_id);
         shard.get(session.client_id).is_some_and(|record| is_held(record, session))
@@ -239,7 +239,7 @@ impl<'a> Applying<'a> {
         OperationOutcome::Done
     }
 
-    /// Finishes messages of a session, and counts that.
+    /// Completes a session's messages and updates the totals.
     pub(super) fn change_queue(
         &mut self,
         record: &mut SessionRecord,
@@ -270,7 +270,7 @@ impl<'a> Applying<'a> {
             let mut shard = self.store.sessions.shard_at(number);
             let Some(slot) = shard.slot_of(session.client_id) else { continue };
             let Some(record) = shard.table.at_mut(slot) else { continue };
-            // A group keeps its turn when its only member subscribes again.
+            // A group keeps its round-robin position when its only member resubscribes.
             let stays_member = is_membership(&subscription);
             let (at, earlier) = match record.subscriptions.position(&subscription.filter) {
                 Some(at) if record.subscriptions[at] == subscription => continue,
@@ -293,7 +293,7 @@ impl<'a> Applying<'a> {
     }
 }
 
-/// A group whose next member is meant.
+/// Targets a group with round-robin selection.
 pub(super) const fn next_of(key: &str) -> GroupForm<'_> {
     GroupForm { key, pick: Pick::Next, has_live: false }
 }
@@ -302,7 +302,7 @@ fn is_held(record: &SessionRecord, session: SessionRef<'_>) -> bool {
     record.attachment == session.attachment && record.holder.is_some()
 }
 
-/// The outcomes of a batch that comes too late.
+/// The outcomes of a stale batch.
 fn all_stale(operations: &[u8]) -> Vec<OperationOutcome> {
     let mut rest = operations;
     let next = std::iter::from_fn(|| {

@@ -1,37 +1,36 @@
-//! A worker's operations of one pass, as one command of the log. Pure data.
+//! A batch of operations from one event-loop iteration, as one Raft command. Pure data.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Millis, NodeId};
 
-/// Who proposes, and which of its batches it is: one that reaches the log twice is applied once.
+/// A batch's proposer and sequence number, used for deduplication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BatchOrigin {
     /// The node.
     pub node: NodeId,
-    /// When its process started, by its own clock: later processes have higher ones.
+    /// The process start time by the node's own clock. Increases with each restart.
     pub start: u64,
-    /// Rises from batch to batch of that process.
+    /// The batch's sequence number within that process.
     pub seq: u64,
-    /// Every batch below this one has its answer: outcomes of those are no longer remembered.
+    /// Batches below this number have been answered, so their outcomes can be discarded.
     pub settled: u64,
 }
 
-/// What durable sessions may hold; stamped into each batch, so that nodes whose configuration
-/// differs for a while still agree.
+/// Durable session limits. Each batch carries them, so that nodes agree even while their
+/// configurations differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionLimits {
-    /// Sessions.
+    /// Maximum number of sessions.
     pub sessions_max: u64,
-    /// Messages waiting in one session whose client is away.
+    /// Maximum queued messages per offline session.
     pub messages_max: u64,
-    /// As many more may be on their way to a client that is connected.
+    /// Additional in-flight messages allowed for a connected client.
     pub in_flight_max: u64,
-    /// Bytes (topic, properties, payload) waiting in one session.
+    /// Maximum queued bytes (topic, properties, payload) per session.
     pub bytes_max: u64,
-    /// Bytes waiting in all sessions; a message counts in each session that it waits in, though it
-    /// is kept once.
+    /// Maximum queued bytes in total. A message is stored once but counts in each session.
     pub bytes_total_max: u64,
     /// Whether a queue may span more than 65,535 numbers. The state sets it from its feature level.
     #[serde(skip)]
@@ -55,16 +54,16 @@ impl Default for SessionLimits {
     }
 }
 
-/// Operations with who proposes them, when, and within which limits.
+/// Encoded operations with their origin, time and limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionBatch {
-    /// Who proposes.
+    /// The proposer.
     pub origin: BatchOrigin,
     /// The proposer's clock.
     pub now: Millis,
-    /// What sessions may hold.
+    /// The session limits.
     pub limits: SessionLimits,
-    /// [`super::Operation`]s one behind the other.
+    /// Concatenated [`super::Operation`]s.
     pub operations: Bytes,
 }
 
@@ -76,13 +75,13 @@ struct Header {
 }
 
 impl SessionBatch {
-    /// What stands before the operations; `None` when it can't be encoded, which no batch causes.
+    /// Encodes the header. Returns `None` on failure, which never occurs in practice.
     pub(crate) fn header(&self) -> Option<Vec<u8>> {
         let header = Header { origin: self.origin, now: self.now, limits: self.limits };
         postcard::to_stdvec(&header).ok()
     }
 
-    /// Reads a header and what follows it. The operations are read when they are applied.
+    /// Decodes the header. The operations are decoded when applied.
     pub(crate) fn decode(body: &Bytes) -> Option<Self> {
         let (header, operations) = postcard::take_from_bytes::<Header>(body).ok()?;
         let Header { origin, now, limits } = header;
@@ -90,28 +89,28 @@ impl SessionBatch {
     }
 }
 
-/// What became of one operation, the same on every node.
+/// The result of one operation, identical on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OperationOutcome {
-    /// It is carried out, or was before.
+    /// The operation was applied, now or earlier.
     Done,
-    /// The session is this connection's.
+    /// The session is attached to this connection.
     Attached {
-        /// Names the session's time on this connection; goes into what the connection proposes.
+        /// The attachment ID, which the connection includes in later proposals.
         attachment: u64,
-        /// Whether there was a session to go on with.
+        /// Whether an existing session was resumed.
         session_present: bool,
     },
-    /// A limit is reached, and nothing is kept.
+    /// A limit was reached, and nothing was stored.
     Full,
-    /// Another connection has the session, or there is none any more.
+    /// The session belongs to another connection, or no longer exists.
     Stale,
-    /// The bytes are no operation.
+    /// The operation cannot be decoded.
     Malformed,
     /// The operation names a feed that does not exist. Since feature level 5.
     NoFeed,
-    /// The message's idempotency key keeps it from being published. Since feature level 8.
+    /// The idempotency key prevented publication. Since feature level 8.
     Key(super::KeyOutcome),
-    /// A stream has no room for the message, and the state keeps it for nobody. Since feature level 8.
+    /// A stream is full, so the message was not stored for any recipient. Since feature level 8.
     Refused,
 }

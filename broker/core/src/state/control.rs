@@ -1,4 +1,4 @@
-//! What of the durable sessions is in no shard: totals, proposers, who holds how many. Pure.
+//! Unsharded bookkeeping of the replicated state: totals, proposers and sessions per process. Pure.
 
 use std::collections::BTreeMap;
 
@@ -14,16 +14,16 @@ use super::{OperationOutcome, SessionHolder};
 use crate::topic::is_shared;
 use crate::types::NodeId;
 
-/// How much durable sessions hold.
+/// Totals over all durable sessions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SessionTotals {
     /// Sessions.
     pub sessions: u64,
-    /// Messages that wait or are on their way, in all sessions.
+    /// Queued and in-flight messages in all sessions.
     pub messages: u64,
     /// Their bytes, counted in each session.
     pub bytes: u64,
-    /// Messages that are to be published later.
+    /// Delayed messages.
     pub delayed_messages: u64,
     /// Their bytes.
     pub delayed_bytes: u64,
@@ -31,11 +31,11 @@ pub struct SessionTotals {
     pub idempotency_keys: u64,
     /// Operations applied since the process started.
     pub operations: u64,
-    /// Messages that a session had no room for since the process started, counted in each.
+    /// Messages dropped by full queues since the process started, counted per session.
     pub full: u64,
-    /// Sessions that ended as their expiry interval had passed, since the process started.
+    /// Sessions expired since the process started.
     pub expired: u64,
-    /// Those whose clients are away.
+    /// Totals for offline sessions.
     pub away: AwayTotals,
 }
 
@@ -73,17 +73,17 @@ impl AwayTotals {
     }
 }
 
-/// A proposer as the state knows it.
+/// The deduplication state of one proposer.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Proposer {
     pub(super) start: u64,
     /// Its latest batch.
     pub(super) last: u64,
-    /// What became of its batches that may come again.
+    /// The outcomes of batches that it may retry.
     pub(super) outcomes: BTreeMap<u64, Vec<OperationOutcome>>,
 }
 
-/// What is not in a shard.
+/// The state that belongs to no shard.
 #[derive(Debug, Default)]
 pub(super) struct Control {
     pub(super) attachments: u64,
@@ -97,9 +97,9 @@ pub(super) struct Control {
     pub(super) held: BTreeMap<(NodeId, u64), u64>,
     /// Members of feeds that are woken at the end of the batch.
     pub(super) woken: Vec<std::task::Waker>,
-    /// Who waits on this node for a message that needs a verdict.
+    /// Wakes this node's task that validates wills and delayed messages.
     pub(super) judge: Option<std::task::Waker>,
-    /// Who waits on this node to propose slices.
+    /// Wakes this node's task that proposes the next batch of incremental work.
     pub(super) keeper: Option<std::task::Waker>,
     pub(super) work: Meter,
     /// Emptied after each entry.
@@ -109,7 +109,7 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// A session's client is connected to a process.
+    /// Counts a session as connected to a process.
     pub(super) fn hold(&mut self, holder: Option<SessionHolder>) {
         if let Some(holder) = holder {
             *self.held.entry(process(holder)).or_default() += 1;
@@ -127,17 +127,17 @@ impl Control {
         }
     }
 
-    /// The session's client has gone.
+    /// Adds a session to the offline totals.
     pub(super) fn goes_away(&mut self, record: &SessionRecord) {
         self.totals.away.add(AwayTotals::of(record));
     }
 
-    /// The session's client was away, and is no longer; or the session is no longer.
+    /// Subtracts a reconnected or deleted session from the offline totals.
     pub(super) fn comes_back(&mut self, record: &SessionRecord) {
         self.totals.away.subtract(AwayTotals::of(record));
     }
 
-    /// There is one more session.
+    /// Adds a session to the totals.
     pub(super) fn enter(&mut self, record: &SessionRecord) {
         self.totals.sessions += 1;
         self.hold(record.holder);

@@ -1,5 +1,5 @@
-//! What is due, by the clock of whoever proposes to look: broadcasts, sweeps, delayed wills and
-//! messages, Session Expiry, and the retention of streams.
+//! Timed work, driven by the proposer's clock: broadcasts, bulk cleanups, delayed wills and
+//! messages, session expiry and stream retention.
 
 use super::sessions::leave::take_will;
 use super::sessions::record::SPAN_MAX;
@@ -35,7 +35,7 @@ impl Applying<'_> {
                     is_over = record.expires_at <= now;
                     if is_over && !record.is_remnant() {
                         self.control.totals.expired += 1;
-                        // Messages of groups go to other members.
+                        // Shared subscription messages are reassigned to other members.
                         let own = record
                             .queue
                             .iter()

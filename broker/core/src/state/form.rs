@@ -1,4 +1,4 @@
-//! Messages and wills inside an operation: borrowed, so that they are copied once. Pure data.
+//! The encoding of messages and wills in operations, borrowed to avoid copies. Pure data.
 
 use serde::de::Deserializer;
 use serde::ser::Serializer;
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::router::{Message, decode_at_rest};
 use crate::types::{Millis, QoS};
 
-/// A message as it stands in an operation.
+/// A message as encoded in an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageForm<'a> {
     pub(crate) qos: QoS,
@@ -26,20 +26,20 @@ fn read_bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<&'de [u8], D
 }
 
 impl<'a> MessageForm<'a> {
-    /// The form of a message.
+    /// Borrows a message.
     #[must_use]
     pub fn of(message: &'a Message) -> Self {
         let (qos, retain) = (message.qos(), message.retain());
         Self { qos, retain, expires_at: message.expires_at(), frame: message.frame() }
     }
 
-    /// The message.
+    /// Copies it into an owned message.
     #[must_use]
     pub fn message(&self) -> Message {
         Message::from_frame(self.qos, self.retain, self.expires_at, self.frame)
     }
 
-    /// The message with other bytes before its frame.
+    /// Copies the message, prepending `prefix` to its frame.
     pub(crate) fn behind(&self, prefix: &[u8]) -> Message {
         Message::from_frame(self.qos, self.retain, self.expires_at, [prefix, self.frame].concat())
     }
@@ -50,7 +50,7 @@ impl<'a> MessageForm<'a> {
     }
 }
 
-/// A Will Message as it stands in an operation.
+/// A Will Message as encoded in an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WillForm<'a> {
     /// The message; its expiry starts when it is published.

@@ -72,7 +72,7 @@ pub use work::{Aftermath, Garbage};
 
 use crate::types::ClientId;
 
-/// Shards that durable state is cut into; fixed for ever, as the log and snapshots rely on it.
+/// Number of session shards. Must never change: the Raft log and snapshots depend on it.
 pub const SHARDS: usize = 16;
 
 /// All shards, as a set of bits.
@@ -93,14 +93,14 @@ pub fn shard_of(client_id: &str) -> usize {
 pub struct SessionHolder {
     /// The broker.
     pub node: crate::types::NodeId,
-    /// When that broker's process started: one that starts anew has none of its connections.
+    /// The broker's process start time. A restarted broker has lost its connections.
     pub start: u64,
     /// The worker in it.
     pub worker: u8,
 }
 
-/// The Packet Identifier of a session's message. The same at each delivery of it, by whatever
-/// broker: what a client has received of QoS 2 is known by it. [MQTT-4.4.0-1]
+/// The Packet Identifier of a queued message. It is the same for every redelivery by any broker,
+/// since clients deduplicate QoS 2 by it. [MQTT-4.4.0-1]
 #[must_use]
 pub fn packet_id_of(seq: u64) -> crate::types::PacketId {
     let value = (seq.wrapping_sub(1) % u64::from(u16::MAX)) as u16 + 1;
@@ -115,5 +115,5 @@ pub fn seq_of(packet_id: crate::types::PacketId, last: u64) -> Option<u64> {
     last.checked_sub(behind).filter(|seq| *seq > 0)
 }
 
-/// Whose session, as the state names it.
+/// The key of a durable session.
 pub(crate) type SessionKey = ClientId;

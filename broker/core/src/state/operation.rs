@@ -1,4 +1,4 @@
-//! What can be done to durable sessions. Pure data.
+//! The operations that Raft log entries apply to the replicated state. Pure data.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,13 +10,13 @@ use crate::session::SubscriptionState;
 use crate::state::feeds::FeedOperation;
 use crate::types::{Claim, Millis, NodeId, PacketId, QoS, SubscriptionId};
 
-/// A session's time on one connection. What a connection proposes after another one has taken the
-/// session over changes nothing.
+/// A session's attachment to one connection. After a takeover, proposals with the old attachment
+/// have no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionRef<'a> {
-    /// Whose session.
+    /// The session's client ID.
     pub client_id: &'a str,
-    /// As [`super::OperationOutcome::Attached`] named it.
+    /// The ID from [`super::OperationOutcome::Attached`].
     pub attachment: u64,
 }
 
@@ -26,69 +26,68 @@ pub struct PublisherForm<'a> {
     /// The session.
     #[serde(borrow)]
     pub session: SessionRef<'a>,
-    /// QoS 2: the PUBLISH packet's identifier, by which a repetition is known until PUBREL.
+    /// For QoS 2: the Packet Identifier, which detects duplicates until PUBREL.
     pub packet_id: Option<PacketId>,
 }
 
-/// How the state chooses among those members of a group whose clients are connected; among the
-/// others in the same way if none is. Whoever does not take the message has the next one asked.
+/// How to select a durable group member. Connected members are preferred to offline ones. If a
+/// member cannot accept the message, the next is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Pick {
-    /// The one behind that which got a message last, in the order of Client Identifiers.
+    /// Round-robin, in client ID order.
     Next,
     /// By its position in that order, modulo the number of members: a hash, or a random number.
     At(u32),
-    /// The one that got a message last, as long as its client is connected.
+    /// The previous recipient, while it stays connected.
     Sticky,
-    /// The next one whose client is connected to this node, if there is any.
+    /// The next member connected to this node, if any.
     Near(NodeId),
 }
 
-/// A group that a message is for: one of its members gets it.
+/// A target shared subscription group. One member receives the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupForm<'a> {
     /// Its whole Topic Filter, `$share/` and the share name included.
     pub key: &'a str,
-    /// Which member.
+    /// The selection strategy.
     pub pick: Pick,
-    /// Whether it has members that are connected and not in the state: one of them gets the message
-    /// rather than one in the state whose client is away.
+    /// Whether it has connected non-durable members, which are preferred to offline durable ones.
     pub has_live: bool,
 }
 
-/// Most that may be kept of `$delayed` messages; of whoever proposes one.
+/// The proposer's limits on `$delayed` messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelayLimits {
-    /// Messages.
+    /// Maximum number of messages.
     pub messages_max: u64,
     /// Bytes of topics, properties and payloads.
     pub bytes_max: u64,
 }
 
-/// A message that is kept until its time has come.
+/// A message to store until it is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelayForm<'a> {
     /// The durable session that publishes it; `None` for others.
     #[serde(borrow)]
     pub publisher: Option<PublisherForm<'a>>,
-    /// Whose message: what its client may do then decides.
+    /// The publisher's client ID. Its ACLs are checked when the message is due.
     pub client_id: &'a str,
     /// The user of that client.
     pub username: Option<&'a str>,
     /// Seconds from now.
     pub seconds: u32,
-    /// What may be kept.
+    /// The storage limits.
     pub limits: DelayLimits,
     /// The message, under its real topic.
     pub message: MessageForm<'a>,
 }
 
-/// What a client that connects asks for.
+/// The session parameters of a connecting client.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AttachForm<'a> {
-    /// Who.
+    /// The client ID.
     pub client_id: &'a str,
-    /// The user it acts as; another user's session is not gone on with.
+    /// The client's user. Another user's session is never resumed.
     pub username: Option<&'a str>,
     /// The worker that has the connection.
     pub worker: u8,
@@ -99,43 +98,42 @@ pub struct AttachForm<'a> {
     /// The will of this connection.
     #[serde(borrow)]
     pub will: Option<WillForm<'a>>,
-    /// Subscriptions that it is given, where it has none of the filter.
+    /// Subscriptions to add, unless the session already has the filter.
     pub subscriptions: Vec<SubscriptionState>,
 }
 
-/// A change of durable sessions. A form is never changed; new ones are added at the end.
+/// A change to the replicated state. Persisted: never change a variant, and only append new ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Operation<'a> {
-    /// A client connects: its session is found or made, and is this connection's from now on. Without
+    /// Resumes or creates a session, and attaches it to a connection. Used without
     /// [`Feature::Claims`]; see `AttachClaimed`.
     Attach(#[serde(borrow)] AttachForm<'a>),
-    /// The connection is gone.
+    /// Detaches a session from its closed connection.
     Detach {
         /// The session.
         #[serde(borrow)]
         session: SessionRef<'a>,
         /// The last message that was sent to the client.
         sent_to: u64,
-        /// The client said goodbye, or was sent away by an administrator.
+        /// Whether to drop the will, after a normal DISCONNECT or a disconnect by an administrator.
         is_will_dropped: bool,
         /// A Session Expiry Interval that came with DISCONNECT.
         expiry_seconds: Option<u32>,
     },
-    /// The session is to end without being gone on with. Without [`Feature::Claims`]; see
-    /// `DiscardClaimed`.
+    /// Discards a session. Used without [`Feature::Claims`]; see `DiscardClaimed`.
     Discard {
-        /// Whose.
+        /// The session's client ID.
         client_id: &'a str,
     },
-    /// Subscriptions are added or replaced.
+    /// Adds or replaces subscriptions.
     Subscribe {
         /// The session.
         #[serde(borrow)]
         session: SessionRef<'a>,
-        /// What is subscribed to.
+        /// The subscriptions.
         subscriptions: Vec<SubscriptionState>,
     },
-    /// Subscriptions end.
+    /// Removes subscriptions.
     Unsubscribe {
         /// The session.
         #[serde(borrow)]
@@ -143,47 +141,45 @@ pub enum Operation<'a> {
         /// Whole Topic Filters.
         filters: Vec<&'a str>,
     },
-    /// A message of QoS 1 or 2 for all durable sessions that match.
+    /// Enqueues a QoS 1 or 2 message for all matching durable sessions.
     Publish {
         /// The durable session that publishes it; `None` for others.
         #[serde(borrow)]
         publisher: Option<PublisherForm<'a>>,
         /// Shards with matching sessions, as bits.
         shards: u16,
-        /// Groups, the next member of each of which gets it. Written by earlier versions; see
-        /// `PublishShared`.
+        /// Groups that receive it round-robin. Written by older versions; see `PublishShared`.
         groups: Vec<&'a str>,
-        /// Whether the message becomes its topic's retained one, or takes that away.
+        /// Whether it sets or clears the topic's retained message.
         is_retained: bool,
         /// The message.
         message: MessageForm<'a>,
     },
-    /// The client is done with messages: PUBACK, PUBCOMP, or a PUBREC that refuses; or they can't
-    /// be sent to it.
+    /// Completes messages after PUBACK, PUBCOMP or a PUBREC error, or if they are undeliverable.
     Acknowledge {
         /// The session.
         #[serde(borrow)]
         session: SessionRef<'a>,
-        /// Which.
+        /// The messages' sequence numbers.
         seqs: Vec<u64>,
     },
-    /// The client has messages of QoS 2: PUBREC.
+    /// Records the client's PUBREC for outbound QoS 2 messages.
     Receive {
         /// The session.
         #[serde(borrow)]
         session: SessionRef<'a>,
-        /// Which.
+        /// The messages' sequence numbers.
         seqs: Vec<u64>,
     },
-    /// The client knows that its QoS 2 messages arrived: PUBREL.
+    /// Records the client's PUBREL for inbound QoS 2 messages.
     Release {
         /// The session.
         #[serde(borrow)]
         session: SessionRef<'a>,
-        /// Which.
+        /// The messages' Packet Identifiers.
         packet_ids: Vec<PacketId>,
     },
-    /// A message for this session alone: a retained one for a new Subscription.
+    /// Enqueues a retained message for one session's new subscription.
     Deliver {
         /// The session.
         #[serde(borrow)]
@@ -197,17 +193,16 @@ pub enum Operation<'a> {
         /// The message.
         message: MessageForm<'a>,
     },
-    /// Wills and delayed messages that are due are published, sessions that have expired end. Work in
-    /// slices goes on.
+    /// Publishes due wills and delayed messages, expires sessions, and continues batched work.
     Expire {
-        /// Most to look at by this one operation.
+        /// Maximum sessions to process.
         sessions_max: u32,
     },
-    /// A node's process has gone: so have its connections.
+    /// Detaches all connections of a terminated broker process.
     NodeGone {
         /// The node.
         node: NodeId,
-        /// Its process.
+        /// Its process start time.
         start: u64,
     },
     /// As `Publish`, also for one member of each of these groups.
@@ -219,12 +214,12 @@ pub enum Operation<'a> {
         shards: u16,
         /// The groups.
         groups: Vec<GroupForm<'a>>,
-        /// Whether the message becomes its topic's retained one, or takes that away.
+        /// Whether it sets or clears the topic's retained message.
         is_retained: bool,
         /// The message.
         message: MessageForm<'a>,
     },
-    /// As `Detach`, of a member of groups.
+    /// Like `Detach`, for a member of shared subscription groups.
     DetachMember {
         /// The session.
         #[serde(borrow)]
@@ -235,11 +230,10 @@ pub enum Operation<'a> {
         is_will_dropped: bool,
         /// As for `Detach`.
         expiry_seconds: Option<u32>,
-        /// Its groups that have members that are connected and not in the state.
+        /// Its groups with connected non-durable members.
         live: Vec<&'a str>,
     },
-    /// As `Unsubscribe`, of Shared Subscriptions too: what the client was not sent for them goes to
-    /// other members.
+    /// Like `Unsubscribe`, but reassigns unsent shared subscription messages to other members.
     Leave {
         /// The session.
         #[serde(borrow)]
@@ -248,53 +242,50 @@ pub enum Operation<'a> {
         filters: Vec<&'a str>,
         /// The last message that was sent to the client; none is sent before the outcome is known.
         sent_to: u64,
-        /// Those that have members that are connected and not in the state.
+        /// The groups with connected non-durable members.
         live: Vec<&'a str>,
     },
-    /// A message of QoS 1 or 2 is to be published later.
+    /// Stores a QoS 1 or 2 message for later publication.
     Delay(#[serde(borrow)] DelayForm<'a>),
-    /// As `PublishShared`, of a broker that may not know of all sessions: every one that wants the
-    /// message gets it, and a member of every group that is not among those served. With
-    /// [`Feature::PublishAnywhere`].
+    /// Like `PublishShared`, from a broker whose view of sessions may be stale. Delivers to every
+    /// matching session and every group not in `served`. Requires [`Feature::PublishAnywhere`].
     PublishAnywhere {
         /// The durable session that publishes it; `None` for others.
         #[serde(borrow)]
         publisher: Option<PublisherForm<'a>>,
-        /// Groups that a member outside the state has served.
+        /// Groups already served by a non-durable member.
         served: Vec<&'a str>,
-        /// Groups that are left to the state, with the strategy's choice.
+        /// Groups to serve with a durable member, each with its selection strategy.
         groups: Vec<GroupForm<'a>>,
-        /// Whether the message becomes its topic's retained one, or takes that away.
+        /// Whether it sets or clears the topic's retained message.
         is_retained: bool,
         /// The message.
         message: MessageForm<'a>,
     },
-    /// As `Attach`, of a connection that has this claim: nothing happens when the session has been a
-    /// newer connection's. With [`Feature::Claims`].
+    /// Like `Attach`, but ignored if the session has a newer claim. Requires [`Feature::Claims`].
     AttachClaimed {
         /// The claim.
         claim: Claim,
-        /// What is asked for.
+        /// The session parameters.
         #[serde(borrow)]
         attach: AttachForm<'a>,
     },
-    /// As `Discard`, of a connection that has this claim: nothing happens when the session has been a
-    /// newer connection's. With [`Feature::Claims`].
+    /// Like `Discard`, but ignored if the session has a newer claim. Requires [`Feature::Claims`].
     DiscardClaimed {
         /// The claim.
         claim: Claim,
-        /// Whose.
+        /// The session's client ID.
         client_id: &'a str,
     },
-    /// A user's sessions end without their wills, and its delayed messages go. Since feature level 4.
-    /// The outcome is `Stale` while very many sessions end in slices: propose it again.
+    /// Erases a user's sessions and delayed messages, without publishing wills. Since feature
+    /// level 4. The outcome is `Stale` while a bulk cleanup is in progress: propose it again.
     Forget {
-        /// The name that its clients give.
+        /// The username as sent by clients.
         username: &'a str,
-        /// Delayed messages that match these Topic Filters go too.
+        /// Delayed messages that match these Topic Filters are also erased.
         topics: Vec<&'a str>,
     },
-    /// Messages leave a queue, whether or not its client is connected. Since feature level 4.
+    /// Removes queued messages, whether or not the client is connected. Since feature level 4.
     Withdraw {
         /// The session, with its latest attachment.
         #[serde(borrow)]
@@ -302,19 +293,19 @@ pub enum Operation<'a> {
         /// The numbers of the messages.
         seqs: Vec<u64>,
     },
-    /// A change of feeds. With [`Feature::Feeds`].
+    /// A feed operation. Requires [`Feature::Feeds`].
     Feed(#[serde(borrow)] FeedOperation<'a>),
     /// As `PublishShared` or `PublishAnywhere`, and for the matching feeds. With [`Feature::Feeds`].
     PublishStamped(#[serde(borrow)] StampedForm<'a>),
-    /// A Subscription of a client that is away ends. The outcome is `Stale` if there is no such one.
-    /// With [`Feature::SingleRemovals`].
+    /// Deletes an offline client's subscription. The outcome is `Stale` if it does not exist.
+    /// Requires [`Feature::SingleRemovals`].
     DeleteSubscription {
-        /// Whose.
+        /// The session's client ID.
         client_id: &'a str,
         /// The whole Topic Filter.
         filter: &'a str,
     },
-    /// A delayed message is dropped. The outcome is `Stale` if there is no such one. With
+    /// Deletes a delayed message. The outcome is `Stale` if it does not exist. Requires
     /// [`Feature::SingleRemovals`].
     DeleteDelayed {
         /// When it is due.
@@ -322,28 +313,28 @@ pub enum Operation<'a> {
         /// Its number.
         number: u64,
     },
-    /// A due message has its verdict. The outcome is `Stale` if it waits no longer. With
-    /// [`Feature::Verdicts`].
+    /// Applies the validation result of a will or delayed message. The outcome is `Stale` if it is
+    /// no longer pending. Requires [`Feature::Verdicts`].
     Judged {
-        /// As [`super::Unjudged`] named it.
+        /// The number from [`super::Unjudged`].
         number: u64,
-        /// Whether it is published as it is.
+        /// Whether to publish it unchanged.
         is_passed: bool,
-        /// What is published in its place, or after it.
+        /// Messages to publish instead of it, or after it.
         #[serde(borrow)]
         others: Vec<MessageForm<'a>>,
     },
-    /// A change of the wills of sessions in memory. With [`Feature::KeptWills`].
+    /// An operation on the wills of in-memory sessions. Requires [`Feature::KeptWills`].
     Will(#[serde(borrow)] super::WillOperation<'a>),
-    /// A message for everybody, unless its key is known. With [`Feature::IdempotencyKeys`].
+    /// Publishes to all subscribers unless the key is known. Requires [`Feature::IdempotencyKeys`].
     PublishKeyed(#[serde(borrow)] super::KeyedForm<'a>),
-    /// A change of streams. With [`Feature::Streams`].
+    /// A stream operation. Requires [`Feature::Streams`].
     Stream(#[serde(borrow)] crate::state::streams::StreamOperation<'a>),
-    /// A change of the readers and groups of streams. With [`Feature::Streams`].
+    /// An operation on stream readers or consumer groups. Requires [`Feature::Streams`].
     Reading(#[serde(borrow)] super::ReadingOperation<'a>),
 }
 
-/// A message of QoS 1 or 2 for sessions and feeds. One commit gives it to both.
+/// A QoS 1 or 2 message that is committed atomically to sessions and feeds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StampedForm<'a> {
     /// The durable session that publishes it; `None` for others.
@@ -355,16 +346,16 @@ pub struct StampedForm<'a> {
     pub groups: Vec<GroupForm<'a>>,
     /// If given, every other matching group gets the message too, except these.
     pub served: Option<Vec<&'a str>>,
-    /// Whether the message becomes its topic's retained one, or takes that away.
+    /// Whether it sets or clears the topic's retained message.
     pub is_retained: bool,
-    /// Where it comes from.
+    /// Origin metadata.
     pub stamp: Stamp,
     /// The message.
     pub message: MessageForm<'a>,
 }
 
 impl Operation<'_> {
-    /// Appends the operation; false when it can't be encoded, which none causes.
+    /// Appends the encoded operation. Returns false on failure, which never occurs in practice.
     #[must_use]
     pub fn encode(&self, out: &mut Vec<u8>) -> bool {
         match postcard::to_extend(self, std::mem::take(out)) {

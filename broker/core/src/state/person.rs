@@ -1,7 +1,7 @@
-//! Finds and erases one user's data in the durable sessions. Pure.
+//! Finds and erases one user's personal data in durable sessions. Pure.
 //!
-//! The topic of a queued message may be in a file, and reading it may fail on one node. So the
-//! proposer searches the queues, and the log names the messages by their numbers.
+//! A queued message's topic may be on disk, and the read may fail on a single node. So the proposer
+//! searches the queues, and the Raft log identifies the messages by number.
 
 use std::sync::Arc;
 
@@ -16,10 +16,10 @@ use crate::session::UserHash;
 use crate::stored::MessageLost;
 use crate::types::QoS;
 
-/// Bytes of messages that one step reads.
+/// Message bytes read per batch.
 const STEP_BYTES: usize = 4 << 20;
 
-/// The result of one step of a search in the queues.
+/// The result of one batch of a queue search.
 #[derive(Debug, Default)]
 pub struct QueueSearch {
     /// The user's messages.
@@ -31,7 +31,7 @@ pub struct QueueSearch {
 }
 
 impl ReplicatedState {
-    /// The Client Identifiers and stored user names of the user's sessions.
+    /// The client IDs and stored usernames of the user's sessions.
     #[must_use]
     pub fn sessions_of(&self, person: &PersonRequest) -> Vec<(SessionKey, Arc<str>)> {
         let Some(user) = UserHash::of(Some(&person.username)) else { return Vec::new() };
@@ -66,7 +66,7 @@ impl ReplicatedState {
         found
     }
 
-    /// Searches a shard from this session and this message on. It reads files without a lock.
+    /// Searches a shard, starting at this session and message. Reads files without a lock.
     ///
     /// # Errors
     /// A message can't be read.
@@ -149,7 +149,7 @@ impl Applying<'_> {
         }
         self.forget_delayed(&person);
         self.forget_broadcasts(|topic| has_topic(&person, topic));
-        // A remnant may hold the user's messages. Its identifier comes first in its shard.
+        // A removed session's queue may hold the user's messages. Its ID sorts first in the shard.
         let has_remnant =
             |at| self.store.sessions.shard_at(at).iter().next().is_some_and(|it| it.is_remnant());
         if (0..SHARDS).any(has_remnant) { OperationOutcome::Stale } else { OperationOutcome::Done }

@@ -1,5 +1,4 @@
-//! The state machine against a model that keeps lists, against itself applied twice, and against
-//! itself gone through snapshots.
+//! Property tests for the state machine: reference model, duplicate batches and snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 

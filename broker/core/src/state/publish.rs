@@ -1,4 +1,4 @@
-//! Messages into the queues of sessions, and into those of one member of each group.
+//! Enqueues published messages for durable sessions and shared subscription groups.
 
 use std::sync::Arc;
 
@@ -23,14 +23,14 @@ use crate::stored::StoredMessage;
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS, SubscriptionId};
 
-/// A will whose time has come, and whose it is.
+/// A due will and its publisher.
 pub(super) struct DueWill {
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
     pub(super) will: StoredWill,
 }
 
-/// A message whose time has come, and whose it is.
+/// A due message and its publisher.
 pub(super) struct Due {
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
@@ -100,8 +100,7 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// Whether there is nothing to publish: the session has gone elsewhere, or the QoS 2 message came
-    /// before.
+    /// Detects a publish to skip: the session was taken over, or it is a QoS 2 duplicate.
     pub(super) fn check_publisher(
         &self,
         publisher: Option<&PublisherForm<'_>>,
@@ -117,7 +116,7 @@ impl Applying<'_> {
         is_known.then_some(OperationOutcome::Done)
     }
 
-    /// Has the publishing session remember its QoS 2 message.
+    /// Records an inbound QoS 2 message in the publisher's session.
     pub(super) fn remember_inbound(&mut self, publisher: Option<PublisherForm<'_>>) {
         if let Some(PublisherForm { session, packet_id: Some(packet_id) }) = publisher {
             self.with_current(session, |record| {
@@ -133,7 +132,7 @@ impl Applying<'_> {
         (self.context.retain)(RetainedChange { topic, message })
     }
 
-    /// Puts a message into all queues that it is for.
+    /// Enqueues a message for all its recipients.
     fn keep(
         &mut self,
         body: &Arc<Message>,
@@ -165,7 +164,7 @@ impl Applying<'_> {
         kept
     }
 
-    /// Gives a message to the matching sessions of these shards, now or as a broadcast.
+    /// Enqueues a message for these shards' matching sessions, now or as a batched broadcast.
     fn give_to_subscribers(
         &mut self,
         incoming: &Incoming<'_>,
@@ -198,13 +197,13 @@ impl Applying<'_> {
         kept
     }
 
-    /// Whether all queues together are too full for so many bytes.
+    /// Whether `bytes` more would exceed the total queue limit.
     fn lacks_room_for(&self, bytes: u64) -> bool {
         let promised = self.control.totals.bytes + self.control.broadcasts.owed_bytes();
         promised.saturating_add(bytes) > self.limits.bytes_total_max
     }
 
-    /// Brings the totals up to date with what sessions keep of a message of so many bytes.
+    /// Updates the totals after enqueueing a message of this size.
     pub(super) fn count_kept(&mut self, kept: KeepCount, bytes: u64) {
         self.control.work.total += (kept.sessions + kept.full) * MESSAGE;
         let totals = &mut self.control.totals;
@@ -213,15 +212,14 @@ impl Applying<'_> {
         self.applied.drops.expired += kept.expired;
     }
 
-    /// Sessions that had no room: counted here for the state, and once for who proposed it.
+    /// Counts queue-full drops in the totals and in the proposer's result.
     pub(super) fn count_full(&mut self, sessions: u64) {
         self.control.totals.full += sessions;
         self.applied.drops.queue_full += sessions;
     }
 
-    /// Gives a message to one member of a group that has room: one whose client is connected, here
-    /// or outside the state, before one that is away. `left` is the session that has it now and is
-    /// to have it no longer.
+    /// Assigns a message to one group member with capacity, preferring connected members (durable
+    /// or not) to offline ones. `left` is the session that it is being reassigned from.
     pub(super) fn share(
         &mut self,
         incoming: Incoming<'_>,
@@ -240,7 +238,7 @@ impl Applying<'_> {
         kept
     }
 
-    /// Gives a message to the first connected or absent member that has room; false when none has.
+    /// Assigns a message to the first connected or offline member with capacity; false if none.
     fn share_among(
         &mut self,
         incoming: &Incoming<'_>,
@@ -281,13 +279,13 @@ impl Applying<'_> {
         is_taken
     }
 
-    /// Has this batch's node send a message to those who are not in the state.
+    /// Makes the proposing node deliver a message to non-durable subscribers.
     pub(super) fn send_live(&mut self, audience: LiveAudience, message: &StoredMessage) {
         let (BatchOrigin { node, start, .. }, message) = (self.origin, message.clone());
         self.applied.live.push(LiveMessage { node, start, audience, message, will_at: None });
     }
 
-    /// A message for one session alone.
+    /// Enqueues a message for a single session.
     pub(super) fn deliver(
         &mut self,
         session: SessionRef<'_>,
@@ -300,7 +298,7 @@ impl Applying<'_> {
             return OperationOutcome::Stale;
         }
         let message = Arc::new(form.message());
-        // Another one is retained meanwhile, which the session has had as any subscriber.
+        // It has been replaced, and the session received the new message as a normal subscriber.
         if retain && self.context.is_retained.is_some_and(|is_retained| !is_retained(&message)) {
             return OperationOutcome::Done;
         }
@@ -340,16 +338,15 @@ impl Applying<'_> {
         self.applied.live[earlier..].iter_mut().for_each(|live| live.will_at = Some(self.now));
     }
 
-    /// Whether nobody's message gets to the topic, whatever the policy says: it is one of commands to
-    /// the broker.
+    /// Whether the topic is reserved for broker commands, regardless of ACLs.
     fn is_reserved(&self, topic: &str) -> bool {
         let is_below_sys =
             !self.store.has_feature(Feature::BridgeStateWills) && topic.starts_with(SYS_PREFIX);
         is_below_sys || topic.starts_with(CONTROL_PREFIX)
     }
 
-    /// Publishes a message, if its user may: here to durable sessions, by way of this batch's node
-    /// to all others.
+    /// Publishes a message if its user is authorised: directly to durable sessions, and through the
+    /// proposing node to all others.
     pub(super) fn publish_due(&mut self, due: Due) {
         let Due { client_id, username, message, expires_at } = due;
         let Some(publish) = message.publish() else { return };
@@ -372,8 +369,8 @@ impl Applying<'_> {
         self.publish_as(&client_id, username.as_deref(), message, true);
     }
 
-    /// Publishes a due message that has passed all checks. `is_own_topic`: the client chose the topic,
-    /// and a retained message depends on its right.
+    /// Publishes a due message that has passed all checks. With `is_own_topic`, the client chose
+    /// the topic, so a retained message depends on that client's ACLs.
     pub(super) fn publish_as(
         &mut self,
         client_id: &ClientId,
@@ -382,7 +379,7 @@ impl Applying<'_> {
         is_own_topic: bool,
     ) {
         let Some(publish) = message.publish() else { return };
-        // The state doesn't know whether a broker will ask for the author.
+        // The state machine cannot know whether a broker will need the publisher.
         let is_named = publish.retain
             && is_own_topic
             && !publish.payload.is_empty()
@@ -408,13 +405,13 @@ impl Applying<'_> {
         if form.qos != QoS::AtMostOnce && self.is_refused_by_stream(topic, form, &stamp) {
             return OperationOutcome::Refused;
         }
-        // No client has U+0000 in its identifier, so No Local holds this message back from nobody.
+        // No client ID contains U+0000, so No Local never suppresses this message.
         let client_id = ClientId::new(&format!("\0{}", stamp.client_id));
         self.offer(topic, form, stamp);
         self.distribute(client_id, &Arc::new(form.message()))
     }
 
-    /// Retains a message if it asks for that, and gives it to all subscribers.
+    /// Retains the message if RETAIN is set, and delivers it to all subscribers.
     fn distribute(&mut self, client_id: ClientId, message: &Arc<Message>) -> OperationOutcome {
         let Some(publish) = message.publish() else { return OperationOutcome::Malformed };
         let mut is_full = publish.retain && !self.retain(message);
@@ -422,7 +419,7 @@ impl Applying<'_> {
         if publish.qos != QoS::AtMostOnce {
             let mut route = DurableRoute::default();
             self.store.sessions().route(publish.topic, &mut route);
-            // Where nobody here is connected, a member outside the state may be.
+            // A group without connected durable members may have a connected non-durable one.
             let groups = route.groups.iter().filter(|group| group.connected() > 0);
             served = groups.map(|group| Arc::clone(&group.key)).collect();
             let groups: Vec<GroupForm<'_>> = served.iter().map(|key| next_of(key)).collect();
@@ -453,7 +450,7 @@ fn with_others<'a>(
     groups
 }
 
-/// Topics of commands to the broker, which nobody's message reaches.
+/// The prefix of broker command topics, which are never routed.
 const CONTROL_PREFIX: &str = "$CONTROL";
 
 fn shared_entry(incoming: &Incoming<'_>, key: &Arc<str>, member: Member) -> Option<Entry> {

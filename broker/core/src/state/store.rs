@@ -21,12 +21,11 @@ use crate::types::{Millis, NodeId};
 #[derive(Debug)]
 pub struct ReplicatedState {
     pub(super) seed: u64,
-    /// The most sessions that get a message in one step.
+    /// Maximum recipients per batch.
     pub(crate) at_once: u64,
-    /// Until when what this node knows of sessions counts, in Unix milliseconds.
+    /// Until when this node's view of sessions is considered current, in Unix milliseconds.
     confirmed_until: AtomicU64,
-    /// As in the totals after the last batch: read by whoever publishes, who is not to wait for one
-    /// that is being applied.
+    /// A copy of the totals after the last batch, so that publishers need not wait for the lock.
     queued_messages: AtomicU64,
     queued_bytes: AtomicU64,
     control: Mutex<Control>,
@@ -50,9 +49,9 @@ impl Default for ReplicatedState {
 }
 
 impl ReplicatedState {
-    /// An empty state. The seed is this node's own: nothing that is replicated depends on
-    /// it; one that is unpredictable keeps clients from choosing topics whose levels collide.
-    /// `messages` keeps the queued messages.
+    /// Creates an empty state that stores queued messages in `messages`. `seed` is node-local and
+    /// does not affect replicated state. An unpredictable seed prevents clients from forcing hash
+    /// collisions between topic levels.
     #[must_use]
     pub fn new(seed: u64, messages: Arc<dyn MessageStore>) -> Self {
         Self {
@@ -106,24 +105,24 @@ impl ReplicatedState {
         &self.streams
     }
 
-    /// Who keeps the queued messages.
+    /// The store of queued messages.
     #[must_use]
     pub fn messages(&self) -> &Arc<dyn MessageStore> {
         &self.messages
     }
 
-    /// Whether this node's disk is so full that nothing should be proposed that can be turned down.
+    /// Whether this node's disk is so full that only essential operations should be proposed.
     #[must_use]
     pub fn is_disk_low(&self) -> bool {
         self.is_disk_low.load(Ordering::Relaxed)
     }
 
-    /// What [`Self::is_disk_low`] says from now on. Nothing that is replicated depends on it.
+    /// Sets [`Self::is_disk_low`]. Does not affect replicated state.
     pub fn set_disk_low(&self, is_low: bool) {
         self.is_disk_low.store(is_low, Ordering::Relaxed);
     }
 
-    /// Notes the start of this process. A message from a snapshot counts as waiting since then.
+    /// Records the process start time, used as the enqueue time of messages from a snapshot.
     pub fn set_started_at(&self, now: Millis) {
         self.started_at.store(Since::at(now).0, Ordering::Relaxed);
     }
@@ -132,23 +131,23 @@ impl ReplicatedState {
         Since(self.started_at.load(Ordering::Relaxed))
     }
 
-    /// Whether a trace on this node wants the dropped deliveries. Nothing that is replicated depends on it.
+    /// Sets whether a local trace needs dropped deliveries. Does not affect replicated state.
     pub(crate) fn set_traced(&self, is_traced: bool) {
         self.is_traced.store(is_traced, Ordering::Relaxed);
     }
 
-    /// Whether a feed or a trace wants each dropped delivery.
+    /// Whether a feed or a trace needs each dropped delivery.
     pub(super) fn lists_undelivered(&self) -> bool {
         self.is_traced.load(Ordering::Relaxed) || self.feeds.want(super::UNDELIVERED_TOPIC)
     }
 
-    /// Whether all brokers know it, as of the last applied entry.
+    /// Whether the feature is enabled, as of the last applied entry.
     #[must_use]
     pub fn has_feature(&self, feature: Feature) -> bool {
         feature.is_in(self.feature_level.load(Ordering::Relaxed))
     }
 
-    /// These limits as they hold at the cluster's feature level.
+    /// The limits adjusted for the cluster's feature level.
     pub(super) fn in_force(&self, limits: SessionLimits) -> SessionLimits {
         SessionLimits {
             has_long_queues: self.has_feature(Feature::LongQueues),
@@ -157,35 +156,35 @@ impl ReplicatedState {
         }
     }
 
-    /// What the cluster has agreed to write.
+    /// Sets the cluster's feature level.
     pub(crate) fn set_feature_level(&self, level: u16) {
         self.feature_level.store(level, Ordering::Relaxed);
     }
 
-    /// Whether this node would know of a session that has subscribed: what it knows was confirmed
-    /// long enough. Always, unless [`Self::require_confirmation`] was called.
+    /// Whether this node's view of durable subscriptions is confirmed as current at `now`. Always
+    /// true unless [`Self::require_confirmation`] was called.
     #[must_use]
     pub fn is_confirmed_at(&self, now: Millis) -> bool {
         now.0 < self.confirmed_until.load(Ordering::Acquire)
     }
 
-    /// Whether there is no other copy: this one needs nobody's word.
+    /// Whether this is the only replica, which needs no confirmation.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.confirmed_until.load(Ordering::Acquire) == u64::MAX
     }
 
-    /// This copy counts until then, if it did not count for longer.
+    /// Marks this replica as current until at least `until`.
     pub fn confirm_until(&self, until: Millis) {
         self.confirmed_until.fetch_max(until.0, Ordering::AcqRel);
     }
 
-    /// This copy counts only from the next [`Self::confirm_until`] on.
+    /// Marks this replica as unconfirmed until the next [`Self::confirm_until`].
     pub fn require_confirmation(&self) {
         self.confirmed_until.store(0, Ordering::Release);
     }
 
-    /// How much is held.
+    /// The session totals.
     #[must_use]
     pub fn totals(&self) -> SessionTotals {
         let control = self.control();
@@ -194,7 +193,7 @@ impl ReplicatedState {
         SessionTotals { delayed_messages, delayed_bytes, idempotency_keys, ..control.totals }
     }
 
-    /// Messages that waited in all sessions after the last batch.
+    /// Messages queued in all sessions after the last batch.
     #[must_use]
     pub fn queued_messages(&self) -> u64 {
         self.queued_messages.load(Ordering::Relaxed)
@@ -211,7 +210,7 @@ impl ReplicatedState {
         self.queued_bytes.store(control.totals.bytes, Ordering::Relaxed);
     }
 
-    /// When a will, a delayed message, a slice or an expiry is due next; `None` for never.
+    /// The next deadline of a will, delayed message, work batch or expiry, if any.
     #[must_use]
     pub fn next_due(&self) -> Option<Millis> {
         if self.control().is_unfinished() {
@@ -222,7 +221,7 @@ impl ReplicatedState {
         due.into_iter().flatten().chain(self.control().delayed.next()).min()
     }
 
-    /// The processes that have sessions' clients, wills or members of feeds, unless they are known to be gone.
+    /// The processes with attached sessions, wills or feed members, unless known to be terminated.
     #[must_use]
     pub fn processes(&self) -> Vec<(NodeId, u64)> {
         let mut processes = self.feeds.processes();
@@ -245,7 +244,7 @@ impl ReplicatedState {
         self.sessions.shard(record.client_id.as_str()).insert(record);
     }
 
-    /// Takes a session out with everything that followed from it.
+    /// Removes a session and all state derived from it.
     pub(super) fn remove(
         &self,
         control: &mut Control,
@@ -275,7 +274,7 @@ impl ReplicatedState {
     }
 }
 
-/// Who got a message of each group last.
+/// Each group's previous recipient.
 pub(super) type Turns = Vec<(Arc<str>, SessionKey)>;
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

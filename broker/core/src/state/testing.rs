@@ -1,4 +1,4 @@
-//! A state machine for tests: one node, one worker, everybody may do everything.
+//! A state machine for tests, with one node, one worker and no ACL restrictions.
 
 use std::sync::Arc;
 
@@ -145,7 +145,7 @@ impl Machine {
         assert_eq!(outcome, OperationOutcome::Done);
     }
 
-    /// To whoever is subscribed.
+    /// Publishes to all subscribers.
     pub(super) fn publish(&mut self, topic: &str, payload: &str, qos: QoS) -> OperationOutcome {
         let message = message(topic, payload, qos);
         self.publish_from(None, &message)

@@ -1,5 +1,5 @@
-//! Deliveries that the state drops. The proposing node makes events of them, because the state
-//! itself never reads a message from a file. Pure.
+//! Deliveries dropped by the state machine. The proposing node creates their events, because the
+//! state machine never reads messages from disk. Pure.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -11,10 +11,10 @@ use crate::types::{ClientId, Millis};
 
 /// The topic of these events.
 pub const UNDELIVERED_TOPIC: &str = "$events/delivery_dropped";
-/// The most that wait for their events. Further ones are only counted.
+/// Maximum drops that await an event. Further drops are only counted.
 const UNDELIVERED_MAX: usize = 10_000;
 
-/// Why a session does not get a message.
+/// Why a delivery was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// Its queue is full.
@@ -25,7 +25,7 @@ pub enum Loss {
     Expired,
 }
 
-/// A message that a durable session does not get.
+/// A dropped delivery to a durable session.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Undelivered {
     pub(crate) at: Millis,
@@ -44,7 +44,7 @@ impl Drops {
 }
 
 impl SessionBatchResult {
-    /// Lists messages that a session does not get, if a feed or a trace wants to know.
+    /// Records a session's dropped deliveries, if a feed or a trace needs them.
     pub(super) fn note_undelivered(
         &mut self,
         at: Millis,

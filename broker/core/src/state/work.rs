@@ -1,7 +1,7 @@
-//! The work of a log entry, counted in place of time. Pure.
+//! Work accounting for log entries, a deterministic substitute for elapsed time. Pure.
 //!
-//! The counts decide where a slice ends, so all brokers must agree on them: a change needs a feature
-//! level.
+//! The costs determine where a batch ends, so all brokers must agree on them. Changing one requires
+//! a new feature level.
 
 use std::any::Any;
 use std::task::{Context, Poll};
@@ -10,26 +10,26 @@ use super::control::Control;
 use super::sessions::record::SessionRecord;
 use super::store::ReplicatedState;
 
-/// A look at a session.
+/// The cost of reading a session.
 pub(super) const LOOK: u64 = 1;
-/// A message enters or leaves a queue.
+/// The cost of enqueueing or dequeueing a message.
 pub(super) const MESSAGE: u64 = 4;
-/// A session loses its connection, or it ends, or one of its Subscriptions ends with it.
+/// The cost of detaching or removing a session, and of each subscription removed with it.
 pub(super) const CHANGE: u64 = 12;
 
-/// The first change of a session during a snapshot copies both ends of its queue. Brokers take their
-/// snapshots at different times, so a slice always counts that.
+/// A session's first change during a snapshot copies both ends of its queue. Brokers take snapshots
+/// at different times, so this cost is always charged.
 pub(super) fn copy_of(record: &SessionRecord) -> u64 {
     record.queue.len().min(512) as u64 / 8
 }
 
-/// Something that takes long to free. Drop it on a thread that has the time.
+/// A value that is slow to free. Drop it on a background thread.
 pub type Garbage = Box<dyn Any + Send>;
 
-/// What applied entries leave to the thread that applied them.
+/// Follow-up work for the thread that applied log entries.
 #[derive(Debug)]
 pub struct Aftermath {
-    /// They were so much work that other tasks should run now.
+    /// Whether the entries took enough work that the task should yield.
     pub needs_pause: bool,
     /// To be dropped elsewhere.
     pub garbage: Vec<Garbage>,
@@ -38,7 +38,7 @@ pub struct Aftermath {
 /// Counts work.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
-    /// Since any moment. Only differences within one entry are the same on all brokers.
+    /// A running total. Only differences within one entry are equal on all brokers.
     pub(super) total: u64,
     /// The entry that is being applied, and the total before it.
     entry: (u64, u64),
@@ -47,7 +47,7 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// A batch of this entry begins.
+    /// Marks the start of a batch in this log entry.
     pub(super) const fn enter(&mut self, log_index: u64) {
         if self.entry.0 != log_index {
             self.entry = (log_index, self.total);
@@ -60,7 +60,7 @@ impl Meter {
 }
 
 impl Control {
-    /// Whether something waits for its next slice.
+    /// Whether incremental work is pending.
     pub(super) const fn is_unfinished(&self) -> bool {
         !self.broadcasts.is_empty() || !self.sweeps.is_empty()
     }
@@ -75,12 +75,12 @@ impl Control {
 }
 
 impl ReplicatedState {
-    /// The work of one slice.
+    /// The work budget of one batch.
     pub(super) const fn slice(&self) -> u64 {
         self.at_once * MESSAGE
     }
 
-    /// Takes what the entries since the last call have left.
+    /// Takes the follow-up work accumulated since the last call.
     #[must_use]
     pub fn aftermath(&self) -> Aftermath {
         let mut control = self.control();
@@ -91,8 +91,8 @@ impl ReplicatedState {
         Aftermath { needs_pause, garbage: std::mem::take(&mut control.garbage) }
     }
 
-    /// Ready while something waits for an [`Expire`](super::Operation::Expire) to do its next slice.
-    /// Only the last caller is woken.
+    /// Ready while incremental work awaits an [`Expire`](super::Operation::Expire). Only the last
+    /// caller is woken.
     pub fn poll_unfinished(&self, context: &Context<'_>) -> Poll<()> {
         let mut control = self.control();
         if control.is_unfinished() {

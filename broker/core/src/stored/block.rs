@@ -1,4 +1,4 @@
-//! Messages that arrived together, and move between memory and files together. Pure.
+//! Blocks: groups of messages that arrive together and move to disk together. Pure.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,13 +8,13 @@ use super::record::MessageHead;
 use super::slots::Slots;
 use crate::router::Message;
 
-/// What a message in memory takes beside its bytes, about.
+/// Approximate memory overhead per message.
 const MESSAGE_COST: u64 = 80;
 
-/// What its slot takes for as long as the block is in memory, with the room that vectors keep.
+/// Memory per slot while the block is in memory, including spare vector capacity.
 const SLOT_COST: u64 = 32;
 
-/// Up to about a thousand messages, or a mebibyte of them. It lives as long as one of them.
+/// Up to about 1,000 messages or 1 MiB. Lives while any of its messages is referenced.
 #[derive(Debug)]
 pub struct Block(Mutex<Content>);
 
@@ -32,9 +32,9 @@ pub(super) enum Bodies {
 
 #[derive(Debug)]
 pub(super) struct InMemory {
-    /// By position. A message leaves with its last holder.
+    /// Indexed by position. A message is freed with its last reference.
     pub(super) messages: Vec<Option<Arc<Message>>>,
-    /// It is being written, so it takes no further message.
+    /// Whether writing to disk has started, so that no more messages are accepted.
     pub(super) is_closed: bool,
     /// This block's part of `cached_bytes`.
     cost: u64,
@@ -72,7 +72,7 @@ impl Block {
         matches!(self.content().bodies, Bodies::Memory(_))
     }
 
-    /// Adds a message with one holder, and gives its number. A full block gives the message back.
+    /// Adds a message with one reference, and returns its number, or the message if full.
     pub(super) fn push(&self, message: Arc<Message>) -> Result<u16, Arc<Message>> {
         let Content { slots, bodies } = &mut *self.content();
         match bodies {
@@ -88,7 +88,7 @@ impl Block {
         }
     }
 
-    /// Takes a holder from a slot.
+    /// Decrements a slot's reference count.
     pub(super) fn release(&self, number: u16) {
         let Content { slots, bodies } = &mut *self.content();
         let position = slots.position(number);

@@ -1,4 +1,4 @@
-//! The blocks that are in memory, in the order of their age. Pure.
+//! The cache of in-memory blocks, ordered by age. Pure.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
@@ -8,7 +8,7 @@ use super::{Block, MessageStore, StoredMessage};
 use crate::router::Message;
 use crate::state::lock;
 
-/// Puts new messages into blocks. They stay in memory until somebody moves their block.
+/// Groups new messages into blocks, which stay in memory until spilled to disk.
 #[derive(Debug, Default)]
 pub struct Cache {
     blocks: Mutex<VecDeque<Weak<Block>>>,

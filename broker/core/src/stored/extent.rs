@@ -1,7 +1,7 @@
-//! A block as it stands in a segment file. Pure.
+//! Extents: the encoding of a block in a segment file. Pure.
 //!
-//! An extent is a row of records (`record.rs`). The frame of the first is the table of slots, as
-//! postcard. The messages follow. So a start reads only the tables.
+//! An extent is a sequence of records (`record.rs`). The first record's frame is the slot table, as
+//! postcard, and the messages follow. Startup therefore reads only the tables.
 
 use std::io;
 use std::ops::Range;
@@ -14,7 +14,7 @@ use super::slots::Slots;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
-/// The messages of a block that were held at one moment, ready to be written.
+/// A block's referenced messages at one point in time, encoded for writing.
 #[derive(Debug)]
 pub struct Extent {
     bytes: Vec<u8>,
@@ -22,7 +22,7 @@ pub struct Extent {
     positions: Vec<usize>,
 }
 
-/// Where a block lies.
+/// A block's location on disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Placement {
     /// The identifier of the segment.
@@ -32,7 +32,7 @@ pub struct Placement {
 }
 
 impl Extent {
-    /// What the file gets.
+    /// The bytes to write.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -40,7 +40,7 @@ impl Extent {
 }
 
 impl Block {
-    /// The block whose extent begins at `offset`, in a file of so many bytes.
+    /// Opens the block whose extent starts at `offset` in a file of `file_bytes`.
     ///
     /// # Errors
     /// The file can't be read. `InvalidData` if it has no table there.
@@ -54,13 +54,13 @@ impl Block {
         Ok(Self::new(Slots::from_form(form), Bodies::File(InFile { file, offset, table_bytes })))
     }
 
-    /// Stands in for a block that can't be opened. Links into it lead nowhere.
+    /// A placeholder for a block that cannot be opened. Links into it do not resolve.
     #[must_use]
     pub fn missing() -> Arc<Self> {
         Self::in_memory(Arc::default())
     }
 
-    /// Reads the messages that are held now, of a block in a file.
+    /// Verifies the referenced messages of a block on disk.
     ///
     /// # Errors
     /// The file can't be read. `InvalidData` if one of them is damaged.
@@ -68,7 +68,7 @@ impl Block {
         check_records(&self.extent()?.bytes.into()).map_err(|_| io::ErrorKind::InvalidData.into())
     }
 
-    /// `None` unless it lies in a segment.
+    /// The block's location, if it is in a segment.
     #[must_use]
     pub fn placement(&self) -> Option<Placement> {
         let Content { slots, bodies: Bodies::File(place) } = &*self.content() else { return None };
@@ -77,14 +77,14 @@ impl Block {
         Some(Placement { segment: place.file.segment()?, extent })
     }
 
-    /// The bytes of the records that nobody holds any more.
+    /// The bytes of unreferenced records.
     #[must_use]
     pub fn dead_bytes(&self) -> u64 {
         let slots = &self.content().slots;
         u64::from(slots.end()) - slots.held().map(|at| slots.span(at).len() as u64).sum::<u64>()
     }
 
-    /// Gathers the messages that are held now. Only one thread at a time may go from here to
+    /// Encodes the referenced messages. Only one thread at a time may be between this call and
     /// [`Self::move_to`].
     ///
     /// # Errors
@@ -116,7 +116,7 @@ impl Block {
         Ok(Extent { bytes, table_bytes, positions })
     }
 
-    /// From now on the messages are read from this file, which has their extent at `offset`.
+    /// Switches the block to reading from its extent at `offset` in this file.
     pub fn move_to(&self, extent: &Extent, file: Arc<dyn ReadAt>, offset: u64) {
         let (offset, table_bytes) = (offset + u64::from(extent.table_bytes), extent.table_bytes);
         let bodies = Bodies::File(InFile { file, offset, table_bytes });

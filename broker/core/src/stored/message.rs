@@ -1,4 +1,4 @@
-//! A message that queues keep. Pure.
+//! Reference-counted handles to queued messages. Pure.
 
 use std::fmt;
 use std::io;
@@ -10,29 +10,29 @@ use super::slots::HOLDERS_MAX;
 use crate::router::Message;
 use crate::types::{Millis, QoS};
 
-/// A message that can't be read back from where it was moved to.
+/// A queued message cannot be read from disk.
 #[derive(Debug, thiserror::Error)]
-#[error("a queued message of {bytes} bytes can't be read back")]
+#[error("cannot read a queued message of {bytes} bytes")]
 pub struct MessageLost {
-    /// How long it was.
+    /// The message's size.
     pub bytes: u64,
-    /// Why.
+    /// The cause.
     pub source: io::Error,
 }
 
-/// Whether a read failed because of what a file holds or lacks. An error of the system, such as a lack
-/// of rights, says nothing about a file that exists.
+/// Whether a read error indicates corrupt or missing data. OS errors such as denied permission do
+/// not imply that an existing file is damaged.
 #[must_use]
 pub fn is_damage(error: &io::Error) -> bool {
     error.raw_os_error().is_none() || error.kind() == io::ErrorKind::NotFound
 }
 
-/// The same for all holders of one message, whatever it says.
+/// A message's identity: equal for all its handles, and independent of its content.
 pub(crate) type MessageKey = (usize, u16);
 
-/// A holder of a message, which is in memory or in a file. A clone holds the same one.
+/// A reference-counted handle to a message in memory or on disk.
 ///
-/// It takes 16 bytes, of which its owner may use six as a tag.
+/// It occupies 16 bytes, of which the owner may use six as a tag.
 pub struct StoredMessage<Tag = ()> {
     pub(super) block: Arc<Block>,
     pub(super) number: u16,
@@ -46,14 +46,14 @@ enum Body {
 }
 
 impl StoredMessage {
-    /// A holder that its slot counts already.
+    /// Creates a handle that the slot's reference count already includes.
     pub(super) const fn counted(block: Arc<Block>, number: u16) -> Self {
         Self { block, number, tag: () }
     }
 }
 
 impl<Tag> StoredMessage<Tag> {
-    /// Another holder of the same message.
+    /// Clones the handle with a different tag.
     #[inline]
     pub(crate) fn tagged<Other>(&self, tag: Other) -> StoredMessage<Other> {
         self.with(|content, position| content.slots.hold(position));
@@ -89,18 +89,18 @@ impl<Tag> StoredMessage<Tag> {
         self.head().expires_at
     }
 
-    /// Bytes of topic, properties and payload, and a few more.
+    /// The size of topic, properties and payload, plus framing.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.head().bytes as usize
     }
 
-    /// Whether the message has another holder.
+    /// Whether the message has other handles.
     pub(crate) fn is_shared(&self) -> bool {
         self.with(|content, position| content.slots.holders(position) > 1)
     }
 
-    /// Whether further queues should get a copy, so that the holders can still be counted.
+    /// Whether further queues should get a copy, so that the reference count does not saturate.
     pub(crate) fn is_crowded(&self) -> bool {
         self.with(|content, position| content.slots.holders(position) > HOLDERS_MAX / 2)
     }
@@ -109,7 +109,7 @@ impl<Tag> StoredMessage<Tag> {
         (Arc::as_ptr(&self.block).addr(), self.number)
     }
 
-    /// The segment that it lies in.
+    /// The segment that contains the message.
     pub(crate) fn segment(&self) -> Option<u64> {
         self.block.placement().map(|placement| placement.segment)
     }
@@ -122,10 +122,10 @@ impl<Tag> StoredMessage<Tag> {
         })
     }
 
-    /// The message. Reads the file where it is in one.
+    /// Loads the message, from disk if necessary.
     ///
     /// # Errors
-    /// It can't be read, or is not what was written.
+    /// The message is unreadable or corrupt.
     pub fn load(&self) -> Result<Arc<Message>, MessageLost> {
         match self.body()? {
             Body::Message(message) => Ok(message),
@@ -133,7 +133,7 @@ impl<Tag> StoredMessage<Tag> {
         }
     }
 
-    /// Appends the message as it stands in files.
+    /// Appends the message in its file format.
     pub(super) fn append_record(&self, out: &mut Vec<u8>) -> Result<(), MessageLost> {
         match self.body()? {
             Body::Message(message) => append(&message, out),
@@ -185,7 +185,7 @@ impl<Tag: fmt::Debug> fmt::Debug for StoredMessage<Tag> {
     }
 }
 
-/// The same message, or one that says the same.
+/// Equal if both are the same message or have the same content.
 impl<Tag: PartialEq> PartialEq for StoredMessage<Tag> {
     fn eq(&self, other: &Self) -> bool {
         let say_the_same = || matches!((self.load(), other.load()), (Ok(a), Ok(b)) if a == b);

@@ -1,9 +1,9 @@
-//! Queued messages, wherever their bytes are: in memory, or in a file that others write.
+//! Storage of queued messages, in memory or in files.
 //!
 //! Pure: it reads files through [`ReadAt`] and writes none. See ADR 20.
 //!
-//! Messages that arrive together form a [`Block`]. A queue holds a [`StoredMessage`], which names a
-//! block and a slot in it. A block moves to a file, or to another file, without a change to any queue.
+//! Messages that arrive together form a [`Block`]. A queue holds a [`StoredMessage`], which refers
+//! to a block and a slot. A block can move to disk, or between files, without changing any queue.
 
 mod block;
 mod cache;
@@ -29,21 +29,20 @@ pub(crate) use source::Source;
 
 use crate::router::Message;
 
-/// Keeps the messages of queues, and moves them out of memory.
+/// Stores queued messages, and spills them to disk.
 pub trait MessageStore: std::fmt::Debug + Send + Sync {
-    /// Keeps a message for as long as the result or a clone of it lives. It is called where log
-    /// entries are applied, so it never waits for a disk.
+    /// Stores a message until its last handle is dropped. Called while applying log entries, so it
+    /// never blocks on the disk.
     fn keep(&self, message: Arc<Message>) -> StoredMessage;
 
-    /// Whether messages come faster than they can leave memory: whoever has more for the log waits a
-    /// little with it.
+    /// Whether messages arrive faster than they can be spilled, so proposers should slow down.
     fn is_behind(&self) -> bool {
         false
     }
 
-    /// A message can't be read any more.
+    /// Reports an unreadable message.
     fn lost(&self, _lost: &MessageLost) {}
 
-    /// A user's messages were erased. Their bytes must leave the files too.
+    /// Reports that a user's messages were erased, and must also be purged from disk.
     fn erased(&self) {}
 }

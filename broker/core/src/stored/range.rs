@@ -1,4 +1,4 @@
-//! Files that messages are read from, and parts of them. Pure.
+//! Positional file reads, byte ranges and a buffered range reader. Pure.
 
 use std::fmt;
 use std::io;
@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::sink::LIST_PART;
 
-/// Bytes that can be read at any place, from any thread.
+/// A byte source with thread-safe positional reads.
 pub trait ReadAt: fmt::Debug + Send + Sync {
     /// Fills the buffer from `offset` on.
     ///
@@ -32,7 +32,7 @@ impl ReadAt for bytes::Bytes {
     }
 }
 
-/// A part of a file, read from its beginning.
+/// A byte range of a file.
 #[derive(Debug, Clone)]
 pub struct FileRange {
     file: Arc<dyn ReadAt>,
@@ -41,19 +41,19 @@ pub struct FileRange {
 }
 
 impl FileRange {
-    /// So many bytes from `start` on.
+    /// The range of `bytes` bytes at `start`.
     #[must_use]
     pub const fn new(file: Arc<dyn ReadAt>, start: u64, bytes: u64) -> Self {
         Self { file, start, bytes }
     }
 
-    /// How many there are.
+    /// The range's length.
     #[must_use]
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The first so many bytes.
+    /// The first `bytes` bytes of the range.
     #[must_use]
     pub fn front(&self, bytes: u64) -> Self {
         Self { bytes: bytes.min(self.bytes), ..self.clone() }
@@ -71,7 +71,7 @@ impl FileRange {
         Ok(buffer)
     }
 
-    /// Reads from the beginning on.
+    /// Creates a sequential reader.
     #[must_use]
     pub fn reader(&self) -> RangeReader<'_> {
         RangeReader { range: self, next: 0, buffer: Vec::new(), taken: 0 }
@@ -91,10 +91,10 @@ const READ_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub struct RangeReader<'a> {
     range: &'a FileRange,
-    /// What follows the buffer.
+    /// The offset of the first byte after the buffer.
     next: u64,
     buffer: Vec<u8>,
-    /// What of the buffer is read.
+    /// Bytes consumed from the buffer.
     taken: usize,
 }
 
@@ -116,7 +116,7 @@ impl<'a> RangeReader<'a> {
         self.range.bytes - self.offset()
     }
 
-    /// The next bytes, as [`Self::take`] gives them, which are still to be taken.
+    /// Like [`Self::take`], without consuming the bytes.
     pub fn peek(&mut self, count: usize) -> Option<&[u8]> {
         self.take(count)?;
         self.taken -= count;
@@ -141,13 +141,13 @@ impl<'a> RangeReader<'a> {
         self.buffer.get(start..self.taken)
     }
 
-    /// The next value, encoded as postcard behind its length in four bytes; `None` for anything else.
+    /// Decodes a postcard value with a four-byte length prefix; `None` if invalid.
     pub(crate) fn take_part<T: DeserializeOwned>(&mut self) -> Option<T> {
         let length = self.take(4)?.get_u32_le() as usize;
         postcard::from_bytes(self.take(length)?).ok()
     }
 
-    /// Gives `each` the items of a list, until it fails.
+    /// Calls `each` for every item of a list, stopping at the first failure.
     pub(crate) fn take_list<T: DeserializeOwned>(
         &mut self,
         mut each: impl FnMut(T) -> Option<()>,

@@ -1,7 +1,6 @@
-//! A message as it stands in a file. Pure.
+//! The file format of one message. Pure.
 //!
-//! Little endian: `[u32 bytes of the frame][u32 crc of all behind it][u8 QoS][u8 RETAIN]
-//! [u64 expiry][frame]`.
+//! Little endian: `[u32 frame length][u32 CRC of the rest][u8 QoS][u8 RETAIN][u64 expiry][frame]`.
 
 use bytes::{Buf, BufMut};
 
@@ -12,10 +11,10 @@ use crate::types::{Millis, QoS};
 /// Bytes before the frame.
 pub(super) const MESSAGE_HEADER_BYTES: usize = 18;
 
-/// Where what the checksum covers begins.
+/// The offset at which the checksummed data starts.
 const CHECKED_FROM: usize = 8;
 
-/// What queues decide by.
+/// The message metadata that queues need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct MessageHead {
     pub(super) expires_at: Millis,
@@ -44,8 +43,7 @@ pub(super) fn append(message: &Message, out: &mut Vec<u8>) {
     out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// What is known of a message by its first [`MESSAGE_HEADER_BYTES`]; `None` for anything else.
-/// Nothing is checked but what it needs.
+/// Decodes the first [`MESSAGE_HEADER_BYTES`]; `None` if invalid. Does not verify the checksum.
 pub(super) fn decode_head(mut bytes: &[u8]) -> Option<MessageHead> {
     if bytes.len() < MESSAGE_HEADER_BYTES {
         return None;
@@ -58,7 +56,7 @@ pub(super) fn decode_head(mut bytes: &[u8]) -> Option<MessageHead> {
     Some(MessageHead { expires_at, bytes: frame_bytes, qos, retain })
 }
 
-/// Whether these are all bytes of one message, as they were written.
+/// Whether the bytes are one complete, intact record.
 pub(super) fn is_whole(bytes: &[u8]) -> bool {
     let Some(head) = decode_head(bytes) else { return false };
     let crc = (&bytes[4..CHECKED_FROM]).get_u32_le();
@@ -66,20 +64,20 @@ pub(super) fn is_whole(bytes: &[u8]) -> bool {
         && crc32fast::hash(&bytes[CHECKED_FROM..]) == crc
 }
 
-/// The message that these bytes hold; `None` when they are not what was written.
+/// Decodes a record; `None` if it is corrupt.
 pub(super) fn decode(bytes: &[u8]) -> Option<Message> {
     let head = decode_head(bytes).filter(|_| is_whole(bytes))?;
     let frame = &bytes[MESSAGE_HEADER_BYTES..];
     Some(Message::from_frame(head.qos, head.retain, head.expires_at, frame))
 }
 
-/// Passes over the next record; `None` unless it is whole.
+/// Skips the next record and returns its header; `None` if it is corrupt.
 pub(super) fn take_record(reader: &mut RangeReader<'_>) -> Option<MessageHead> {
     let head = decode_head(reader.peek(MESSAGE_HEADER_BYTES)?)?;
     is_whole(reader.take(MESSAGE_HEADER_BYTES + head.bytes as usize)?).then_some(head)
 }
 
-/// Reads a row of records, such as a segment.
+/// Verifies a sequence of records, such as a segment.
 ///
 /// # Errors
 /// The offset of the first record that is damaged or can't be read.

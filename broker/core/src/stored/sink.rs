@@ -1,4 +1,4 @@
-//! Writes a snapshot part by part. Pure: the file behind it is whoever's calls.
+//! A streaming snapshot writer. Pure: the caller supplies the output.
 
 use std::collections::HashMap;
 use std::io;
@@ -11,23 +11,23 @@ use serde::{Deserialize, Serialize};
 use super::{Block, StoredMessage};
 use crate::router::Message;
 
-/// Most items in one part of a list. A shorter part ends the list.
+/// Maximum items per part of a list. A shorter part ends the list.
 pub(super) const LIST_PART: usize = 4_096;
 
-/// Names a message that stays in its segment.
+/// A reference to a message that stays in its segment.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Link {
-    /// The block's place in the snapshot's list, counted from that of the previous link.
+    /// The block's index in the snapshot's list, relative to the previous link's.
     pub(super) step: isize,
     pub(super) number: u16,
 }
 
-/// What a snapshot is written to.
+/// The output of a snapshot.
 pub(crate) struct Sink<'a> {
     out: &'a mut dyn io::Write,
     scratch: Vec<u8>,
     has_links: bool,
-    /// The blocks of all messages so far, and their places by address.
+    /// The blocks of all messages so far, and their indexes by address.
     blocks: Vec<Arc<Block>>,
     places: HashMap<usize, isize, FixedState>,
     last_place: isize,
@@ -40,7 +40,7 @@ impl<'a> Sink<'a> {
         Self { out, scratch, has_links: false, blocks, places, last_place: 0 }
     }
 
-    /// For a snapshot that only names them.
+    /// For a snapshot that links to its messages.
     pub(crate) fn linking(out: &'a mut dyn io::Write) -> Self {
         Self { has_links: true, ..Self::new(out) }
     }
@@ -64,7 +64,7 @@ impl<'a> Sink<'a> {
         self.out.write_all(&self.scratch)
     }
 
-    /// The forms of any number of items, in parts.
+    /// Writes a list of any length, in parts.
     pub(crate) fn put_list<I, T: Serialize>(
         &mut self,
         mut items: impl Iterator<Item = I>,
@@ -79,7 +79,7 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// A message as it stands in files.
+    /// Writes a message in its file format.
     pub(crate) fn put_message<Tag>(&mut self, message: &StoredMessage<Tag>) -> io::Result<()> {
         self.link(message);
         self.scratch.clear();

@@ -1,4 +1,4 @@
-//! What a block knows of each of its messages, in eight bytes. Pure.
+//! A block's slot table, with eight bytes of metadata per message. Pure.
 
 use std::ops::Range;
 
@@ -12,20 +12,20 @@ const NUMBER_BITS: u32 = 10;
 const LABEL_BITS: u32 = NUMBER_BITS + 3;
 const ONE_HOLDER: u32 = 1 << LABEL_BITS;
 
-/// Most slots of a block.
+/// Maximum slots per block.
 const SLOTS_MAX: usize = 1 << NUMBER_BITS;
 
-/// A block takes no further message from this size on.
+/// The size at which a block stops accepting messages.
 pub(super) const BLOCK_BYTES: u32 = 1 << 20;
 
-/// A count that reaches this stays. Such a message leaves with its whole block.
+/// The reference count saturates here. Such a message is freed only with its block.
 pub(super) const HOLDERS_MAX: u32 = u32::MAX >> LABEL_BITS;
 
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     /// Where its record ends. The next one begins there.
     end: u32,
-    /// The label, and above it the count of holders.
+    /// The label in the low bits, and the reference count in the high bits.
     word: u32,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Slots {
     expiries: Vec<Millis>,
 }
 
-/// Slots as a file has them: the label and the bytes of each record, and the expiries.
+/// The file format of the slots: each record's label and size, and the expiry times.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SlotsForm(Vec<(u16, u32)>, Vec<Millis>);
 
@@ -58,7 +58,7 @@ impl Slots {
         self.slots.last().map_or(0, |slot| slot.end)
     }
 
-    /// Adds a message with one holder, and gives its number.
+    /// Adds a message with one reference, and returns its number.
     pub(super) fn push(&mut self, head: MessageHead) -> u16 {
         let number = self.slots.len() as u32;
         let flags = u32::from(head.qos.as_u8()) << 1 | u32::from(head.retain);
@@ -67,7 +67,7 @@ impl Slots {
         number as u16
     }
 
-    /// Passes over bytes that are no message.
+    /// Skips non-message bytes.
     pub(super) fn skip_to(&mut self, offset: u32) {
         if offset > self.end() {
             self.add(self.slots.len() as u32, offset - self.end(), Millis::NEVER);
@@ -82,7 +82,7 @@ impl Slots {
         self.slots.push(Slot { end: self.end().saturating_add(bytes), word });
     }
 
-    /// The position of a slot that exists. One with a holder always does.
+    /// The position of an existing slot. Referenced slots always exist.
     #[inline]
     pub(super) fn position(&self, number: u16) -> usize {
         match self.slots.get(usize::from(number)) {
@@ -95,7 +95,7 @@ impl Slots {
         self.slots.get(self.position(number)).is_some_and(|slot| slot.number() == number)
     }
 
-    /// Where a record lies, counted from the first.
+    /// A record's byte range, relative to the first record.
     #[inline]
     pub(super) fn span(&self, position: usize) -> Range<usize> {
         let start = position.checked_sub(1).map_or(0, |before| self.slots[before].end);
@@ -123,7 +123,7 @@ impl Slots {
         }
     }
 
-    /// Whether that was the last holder.
+    /// Drops a reference, and returns whether it was the last.
     pub(super) fn release(&mut self, position: usize) -> bool {
         if self.holders(position) < HOLDERS_MAX {
             self.slots[position].word -= ONE_HOLDER;
@@ -131,12 +131,12 @@ impl Slots {
         self.holders(position) == 0
     }
 
-    /// The positions that have a holder.
+    /// The positions of referenced slots.
     pub(super) fn held(&self) -> impl Iterator<Item = usize> {
         (0..self.slots.len()).filter(|position| self.holders(*position) > 0)
     }
 
-    /// These positions alone, with their records side by side.
+    /// A compacted table of only these positions.
     pub(super) fn only(&self, positions: &[usize]) -> Self {
         let mut only = Self { slots: Vec::with_capacity(positions.len()), expiries: Vec::new() };
         for &at in positions {
@@ -152,7 +152,7 @@ impl Slots {
         SlotsForm((0..self.slots.len()).map(one).collect(), self.expiries.clone())
     }
 
-    /// Nobody holds these slots yet.
+    /// Restores the slots, with zero reference counts.
     pub(super) fn from_form(SlotsForm(records, expiries): SlotsForm) -> Self {
         let mut all = Self { slots: Vec::with_capacity(records.len()), expiries };
         for (label, bytes) in records {

@@ -1,4 +1,4 @@
-//! Finds the messages of a snapshot that is being read. None of them comes into memory. Pure.
+//! Resolves messages while a snapshot is read, without loading them into memory. Pure.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(crate) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// For a snapshot that names its messages in these blocks.
+    /// For a snapshot that links to messages in these blocks.
     pub(crate) fn linked(blocks: &'a [Arc<Block>]) -> Self {
         Self { listed: Some(blocks), ..Self::default() }
     }
@@ -38,7 +38,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// The message that comes next; `None` for anything else.
+    /// Reads the next embedded message; `None` if invalid.
     pub(crate) fn take_message(&mut self, reader: &mut RangeReader<'_>) -> Option<StoredMessage> {
         let (file, offset) = reader.place();
         let head = take_record(reader)?;

@@ -1,7 +1,7 @@
-//! Taps: what an engine notes while somebody looks at a client, at a filter or at all topics. Pure.
+//! Traffic capture (taps) for live views of a client, a topic filter or all topics. Pure.
 //!
-//! The driver names the taps and takes what they have caught, in one call. Between two calls a tap
-//! holds a bounded amount and counts the rest, so an engine never waits for a reader.
+//! The driver sets the active taps and drains their captures in one call. Between calls, a tap
+//! buffers a bounded amount and counts the overflow, so an engine never waits for a reader.
 
 mod tally;
 
@@ -16,12 +16,12 @@ use crate::codec::packet::Publish;
 use crate::topic::matches;
 use crate::types::{ConnectionId, Millis};
 
-/// The most taps of an engine.
+/// Maximum taps per engine.
 pub const TAPS_MAX: usize = Marks::BITS as usize;
-/// What a tap holds between two calls. It counts what comes beyond that.
+/// Maximum entries that a tap buffers between calls. Further entries are only counted.
 const CATCH_ENTRIES_MAX: usize = 1000;
 const CATCH_BYTES_MAX: usize = 512 * 1024;
-/// Longer names, topics and reasons are cut.
+/// Longer names, topics and reasons are truncated.
 const TEXT_BYTES_MAX: usize = 512;
 const TRACED_PAYLOAD_BYTES_MAX: usize = 4 * 1024;
 const WATCHED_PAYLOAD_BYTES_MAX: usize = 16 * 1024;
@@ -32,7 +32,7 @@ const CONNECTING_MAX: usize = 16;
 /// One bit for each tap, by its position.
 pub(crate) type Marks = u32;
 
-/// What a tap looks at.
+/// The traffic that a tap captures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Subject {
     /// Every packet of the client with this identifier.
@@ -48,20 +48,20 @@ pub enum Subject {
 /// One tap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TapSpec {
-    /// Tells it from all others, also from earlier ones.
+    /// A unique ID, never reused.
     pub number: u64,
-    /// What it looks at.
+    /// The traffic to capture.
     pub subject: Subject,
     /// Whether it keeps payloads.
     pub has_payloads: bool,
 }
 
-/// One entry of a tap. It lacks the broker's name.
+/// A captured entry, without the broker's name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Seen {
-    /// Of a trace.
+    /// A trace event.
     Event(TraceEvent),
-    /// Of [`Subject::Messages`].
+    /// A message captured for [`Subject::Messages`].
     Message(WatchedMessage),
 }
 
@@ -75,7 +75,7 @@ impl Seen {
         }
     }
 
-    /// About the memory that it takes.
+    /// Its approximate size in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
@@ -96,20 +96,20 @@ impl Seen {
     }
 }
 
-/// What one tap has caught.
+/// The entries captured by one tap.
 #[derive(Debug, Default)]
 pub struct Catch {
     /// The oldest first.
     pub seen: Vec<Seen>,
-    /// Entries after these that found no room.
+    /// Later entries dropped because the buffer was full.
     pub dropped: u64,
     bytes: usize,
-    /// So many of `seen` have their time.
+    /// Number of entries in `seen` that have a timestamp.
     stamped: usize,
 }
 
 impl Catch {
-    /// Makes the entry only if it has room, so a flood costs little.
+    /// Builds the entry only if the buffer has capacity, so overflow is cheap.
     fn add(&mut self, make: impl FnOnce() -> Seen) {
         if self.seen.len() >= CATCH_ENTRIES_MAX || self.bytes >= CATCH_BYTES_MAX {
             self.dropped += 1;
@@ -121,12 +121,12 @@ impl Catch {
     }
 }
 
-/// What all taps of an engine have caught since the last call.
+/// The captures of all of an engine's taps since the last call.
 #[derive(Debug, Default)]
 pub struct Harvest {
     /// By the number of the tap.
     pub catches: Vec<(u64, Catch)>,
-    /// `None` unless a tap looks at all topics.
+    /// `None` unless a tap covers all topics.
     pub tally: Option<Tally>,
 }
 
@@ -134,23 +134,23 @@ pub struct Harvest {
 struct Tap {
     spec: TapSpec,
     catch: Catch,
-    /// Connections whose CONNECT named the client. A refused one never has a session to know it by.
+    /// Connections whose CONNECT has this client ID. Rejected ones have no session to match by.
     connecting: VecDeque<ConnectionId>,
 }
 
-/// The taps of an engine. An engine that nobody looks at has none of this.
+/// An engine's taps. Allocated only while a tap is active.
 #[derive(Debug, Default)]
 pub(crate) struct Taps {
     taps: Vec<Tap>,
     tally: Option<Tally>,
-    /// The last topic and the taps whose filters match it: all deliveries of a message ask for it.
+    /// The last topic and its matching taps, cached for all deliveries of a message.
     matched: (String, Marks),
-    /// The driver's word on a login that it is about to refuse: the user, and the reason.
+    /// The user and reason for a login that the driver is about to reject.
     pub(crate) refusal: Option<(ConnectionId, Option<String>, String)>,
 }
 
 impl Taps {
-    /// Takes what `taps` have caught, and makes them those of `specs`.
+    /// Drains the captures of `taps`, and reconfigures them to match `specs`.
     pub(crate) fn exchange(taps: &mut Option<Box<Self>>, specs: &[TapSpec]) -> Harvest {
         let Self { taps: mut earlier, tally, .. } = *taps.take().unwrap_or_default();
         let take = |tap: &mut Tap| (tap.spec.number, std::mem::take(&mut tap.catch));
@@ -171,7 +171,7 @@ impl Taps {
         Harvest { catches, tally }
     }
 
-    /// Gives the entries since the last call their time.
+    /// Timestamps the entries added since the last call.
     pub(crate) fn stamp(&mut self, now: Millis) {
         for Tap { catch, .. } in &mut self.taps {
             for seen in &mut catch.seen[catch.stamped..] {
@@ -193,7 +193,7 @@ impl Taps {
         self.marks(|tap| matches!(&tap.spec.subject, Subject::Client(id) if id == client_id))
     }
 
-    /// The traces of the client that this connection's CONNECT has named.
+    /// The traces of the client ID in this connection's CONNECT.
     pub(crate) fn of_connecting(&self, id: ConnectionId) -> Marks {
         self.marks(|tap| tap.connecting.contains(&id))
     }
@@ -216,7 +216,7 @@ impl Taps {
         self.taps.iter().any(|tap| matches!(tap.spec.subject, Subject::Topic(_)))
     }
 
-    /// A connection's CONNECT names this client.
+    /// Associates a connection with the client ID from its CONNECT.
     pub(crate) fn note_connect(&mut self, id: ConnectionId, client_id: &str) {
         let marks = self.of_client(client_id);
         for Tap { connecting, .. } in self.marked(marks) {
@@ -250,7 +250,7 @@ impl Taps {
         }
     }
 
-    /// A message enters the cluster here.
+    /// Records a message published on this engine.
     pub(crate) fn count(&mut self, now: Millis, client_id: Option<&str>, publish: &Publish<'_>) {
         if let Some(tally) = &mut self.tally {
             tally.count(now, publish);
@@ -266,12 +266,12 @@ impl Taps {
     }
 }
 
-/// Commands and their answers hold passwords and hashes. A mount point or `$delayed` may come first.
+/// Commands and responses contain passwords and hashes. A mount point or `$delayed` may precede.
 fn is_secret(topic: &str) -> bool {
     topic.contains("$CONTROL")
 }
 
-/// A text that a client has chosen, or its beginning and `…`.
+/// Truncates a long client-supplied string, appending `…`.
 pub(crate) fn shortened(text: &str) -> String {
     match text.len() > TEXT_BYTES_MAX {
         true => format!("{}…", &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]),

@@ -1,4 +1,4 @@
-//! The messages of each topic since the driver last asked. Pure.
+//! Per-topic message statistics since the driver's last poll. Pure.
 
 use std::collections::HashMap;
 
@@ -6,20 +6,20 @@ use super::{TEXT_BYTES_MAX, is_secret};
 use crate::codec::packet::Publish;
 use crate::types::{Millis, QoS};
 
-/// Topics and their bytes in one tally. A further topic counts for its first level.
+/// Limits on topics and topic bytes. Further topics are aggregated by first level.
 const TOPICS_MAX: usize = 8192;
 const BYTES_MAX: usize = 2 << 20;
-/// First levels of such topics. A further one counts only in the total.
+/// Maximum first levels for that aggregation. Further ones count only in the total.
 const FIRST_LEVELS_MAX: usize = 256;
 const PAYLOAD_BYTES_MAX: usize = 1024;
-/// After each so many looks, the mean gap between two looks doubles. So the work of one tally grows
-/// with the logarithm of the messages.
+/// The mean sampling interval doubles after this many samples, so the cost grows logarithmically
+/// with the message count.
 const LOOKS_PER_STEP: u64 = 10_000;
 
 /// Messages, and the bytes of their payloads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Count {
-    /// How many.
+    /// Number of messages.
     pub messages: u64,
     /// Their payloads' bytes.
     pub bytes: u64,
@@ -35,7 +35,7 @@ impl std::ops::AddAssign for Count {
 /// The last message of a topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LastSeen {
-    /// When it came, in Unix milliseconds.
+    /// Arrival time, in Unix milliseconds.
     pub at_ms: u64,
     /// Its QoS.
     pub qos: QoS,
@@ -43,25 +43,25 @@ pub struct LastSeen {
     pub retain: bool,
     /// The size of its payload.
     pub bytes: u64,
-    /// The payload's beginning, if payloads were wanted.
+    /// A prefix of the payload, if payloads were requested.
     pub payload: Option<Vec<u8>>,
 }
 
-/// What one engine has counted.
+/// One engine's topic statistics.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// All messages. This number is exact.
     pub messages: u64,
     /// By topic.
     pub topics: HashMap<Box<str>, (Count, LastSeen)>,
-    /// The topics without room, by their first level.
+    /// Topics beyond the limit, aggregated by first level.
     pub others: HashMap<Box<str>, Count>,
     /// The messages of those topics.
     pub unlisted: u64,
     has_payloads: bool,
     bytes: usize,
     looks: u64,
-    /// The values of `messages` at the last look, and for the next one.
+    /// The values of `messages` at the last and the next sample.
     looked_at: u64,
     look_at: u64,
 }
@@ -71,7 +71,7 @@ impl Tally {
         Self { has_payloads, ..Self::default() }
     }
 
-    /// Whether some messages were skipped. The next one that was looked at stands for them.
+    /// Whether messages were skipped. They are attributed to the next sampled message.
     #[must_use]
     pub const fn is_sampled(&self) -> bool {
         self.looks < self.messages
@@ -84,7 +84,7 @@ impl Tally {
         }
         let messages = self.messages - std::mem::replace(&mut self.looked_at, self.messages);
         self.looks += 1;
-        // Gaps of one length would always meet the same few of many devices that take turns.
+        // A fixed interval would keep sampling the same few devices if they publish in rotation.
         let spread = (2_u64 << (self.looks / LOOKS_PER_STEP).min(24)) - 1;
         let mixed = (self.looks ^ now.0).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let chance = (mixed ^ mixed >> 32).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;

@@ -1,4 +1,4 @@
-//! One event of a connection.
+//! A timeline entry: one connection event and its repeats.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Claim, Millis};
 
-/// A client chooses its names, before any login. Longer ones are cut.
+/// Longer names are truncated, since unauthenticated clients choose them.
 const NAME_BYTES_MAX: usize = 256;
 const REASON_BYTES_MAX: usize = 512;
-/// How far a takeover and its CONNACK may lie apart, by the clocks of two brokers.
+/// Maximum time between a takeover and its CONNACK, across two brokers' clocks.
 const SUCCESSION_MILLIS: u64 = 30_000;
 
-/// A name as the timeline keeps it.
+/// Truncates a name for the timeline.
 #[must_use]
 pub fn cut(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
@@ -27,21 +27,21 @@ pub(crate) fn shared(name: Arc<str>) -> Arc<str> {
     if name.len() <= NAME_BYTES_MAX { name } else { cut(&name).into() }
 }
 
-/// The place of an entry among those of one broker. A later one is greater.
+/// An entry's chronological sort key within one broker.
 pub type Position = (u64, Claim, u32, u8);
 
 /// An event and its repeats. Brokers send it to each other as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// What has happened.
+    /// The event type.
     pub kind: ClientEventKind,
     /// When it last happened, Unix milliseconds.
     pub at_ms: u64,
     /// The Client Identifier, [cut].
     pub client_id: Option<Arc<str>>,
-    /// What the client calls its user, [cut].
+    /// The username sent by the client, [cut].
     pub(crate) username: Option<Arc<str>>,
-    /// With the port of the last time.
+    /// The address, with the port of the latest occurrence.
     pub(crate) address: Option<(IpAddr, u16)>,
     pub(crate) reason: Cow<'static, str>,
     pub(crate) count: u32,
@@ -54,7 +54,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// An event of a client without names.
+    /// Creates an event without client ID or username.
     #[inline]
     pub(crate) fn new(
         now: Millis,
@@ -91,14 +91,14 @@ impl Entry {
         self.address.map(|address| SocketAddr::from(address).to_string())
     }
 
-    /// The bytes of its texts on the heap.
+    /// The heap size of its strings.
     pub(super) fn text_bytes(&self) -> usize {
         let bytes = |name: &Option<Arc<str>>| name.as_deref().map_or(0, str::len);
         let reason = if let Cow::Owned(reason) = &self.reason { reason.capacity() } else { 0 };
         bytes(&self.client_id) + bytes(&self.username) + reason
     }
 
-    /// Within one millisecond the claims tell which of two connections came later.
+    /// The sort key. Claims order connections within one millisecond.
     #[must_use]
     pub const fn position(&self) -> Position {
         (self.at_ms, self.claims[1], self.order, self.worker)
@@ -124,10 +124,10 @@ impl Entry {
                 || has(self.place().as_deref()))
     }
 
-    /// Whether this may be the connection that has replaced `earlier`. The one with the least result is.
+    /// Ranks this entry as the connection that replaced `earlier`. The lowest rank wins.
     ///
-    /// That is the one with the next claim. A folded entry hides the claims between its first and its
-    /// last, and two devices that share an identifier take turns: so another address comes first.
+    /// The successor has the next claim. A merged entry hides its intermediate claims, and two
+    /// devices that share a client ID alternate, so a different address is preferred.
     #[must_use]
     pub fn follows(&self, earlier: &Self) -> Option<(u8, Claim)> {
         let ([first, last], replaced) = (self.claims, earlier.claims[1]);

@@ -1,4 +1,4 @@
-//! Which clients connect again and again.
+//! Detection of flapping clients, which reconnect repeatedly.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Entry;
 
-/// Entries count whose last event is younger than this.
+/// Only entries whose last event is within this window are counted.
 pub const FLAPPING_WINDOW_SECONDS: u32 = 300;
-/// A client flaps from this many attempts on.
+/// Minimum connection attempts for a client to count as flapping.
 const ATTEMPTS_MIN: u32 = 5;
 const LISTED_MAX: usize = 200;
 const ADDRESSES_MAX: usize = 8;
 
-/// What some entries say of one client. Brokers send it to each other as JSON.
+/// One client's reconnection statistics. Exchanged between brokers as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Restless {
     client: FlappingClient,
@@ -41,7 +41,7 @@ impl Restless {
         Some(Self { client, reason_at_ms: if entry.reason.is_empty() { 0 } else { entry.at_ms } })
     }
 
-    /// One for each client, the most restless first.
+    /// Merges the statistics by client, with the most attempts first.
     pub fn summed(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut by_client = HashMap::<String, Self>::new();
         for one in all {
@@ -76,7 +76,7 @@ impl Restless {
     }
 }
 
-/// The clients that flap, by what all brokers say.
+/// The flapping clients, from all brokers' statistics.
 pub fn flapping(all: impl IntoIterator<Item = Restless>) -> FlappingList {
     let sums = Restless::summed(all).into_iter();
     let mut clients = sums.take_while(|sum| sum.attempts() >= ATTEMPTS_MIN).map(|sum| sum.client);

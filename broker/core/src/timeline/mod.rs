@@ -1,8 +1,8 @@
-//! The past of one engine's connections, in bounded memory that grows with use. Pure.
+//! One engine's connection event history, in bounded memory allocated on demand. Pure.
 //!
-//! Two rules keep one client from pushing out the others' past. Repeats of an event within a minute
-//! share one entry. And a *party*, which is one user at one address, adds only a few entries a minute
-//! to the main ring: its further ones go to a second ring, which only such parties share.
+//! Two rules stop one client from evicting the history of others. Repeats of an event within a
+//! minute share one entry. A *party* (one user at one address) adds only a few entries per minute
+//! to the main ring buffer; the excess goes to a shared overflow ring.
 
 mod entry;
 mod flapping;
@@ -18,28 +18,28 @@ pub(crate) use entry::shared;
 pub use entry::{Entry, Position, cut};
 pub use flapping::{FLAPPING_WINDOW_SECONDS, Restless, flapping};
 
-/// The entries of the main ring and of the second one. Each has 136 bytes.
+/// The capacities of the main and overflow rings. Each entry has 136 bytes.
 const ENTRIES_MAX: [usize; 2] = [16_384, 8_192];
-/// The bytes of names and reasons that a ring may hold for each of its places.
+/// A ring's budget for names and reasons, in bytes per entry.
 const TEXT_BYTES_EACH: usize = 64;
-/// A ring that outgrows so many entries gets all its places. Unused pages cost no memory.
+/// Beyond this many entries, a ring reserves its full capacity. Untouched pages use no memory.
 const GROWING_ENTRIES_MAX: usize = 512;
 const MINUTE_MILLIS: u64 = 60_000;
-/// The entries that a party adds to the main ring in a minute.
+/// Maximum main ring entries per party per minute.
 const PARTY_ENTRIES_MAX: u8 = 32;
-/// The places of the two tables. Those who share one lose some folding, or share a party's entries.
+/// Slots in the two hash tables. Collisions merge fewer repeats, or make parties share a quota.
 const PLACES: usize = 1_024;
-/// The entries of one step of a reading.
+/// Entries per page.
 const PORTION: usize = 1_024;
 
-/// One step of a reading.
+/// A page of timeline entries.
 #[derive(Debug)]
 pub struct Portion {
     /// The entries, in no order.
     pub entries: Vec<Entry>,
-    /// The start of the next step; `None` after the last one.
+    /// The cursor of the next page; `None` after the last.
     pub next: Option<u64>,
-    /// The time of the newest event that had to make room, Unix milliseconds; 0 if none had to.
+    /// The time of the newest evicted event, in Unix milliseconds; 0 if none.
     pub lost_until_ms: u64,
 }
 
@@ -51,7 +51,7 @@ struct Ring {
     text_bytes: usize,
 }
 
-/// Names an entry by its number and its ring.
+/// Encodes an entry's number and ring.
 const fn label(number: u64, ring: usize) -> u64 {
     number << 1 | ring as u64
 }
@@ -64,7 +64,7 @@ const fn split(label: u64) -> (u64, usize) {
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     rings: [Ring; 2],
-    /// Labels of recent entries, by the hash of what their repeats have in common.
+    /// Labels of recent entries, by the hash of their deduplication key.
     recent: Vec<u64>,
     /// The entries that each party has added in this minute, by its hash.
     added: Vec<u8>,
@@ -106,7 +106,7 @@ impl Timeline {
         self.recent[place] = self.push(ring, new);
     }
 
-    /// One host can use a whole /64. A refused client can call itself anything.
+    /// One host can use a whole /64, and a rejected client can claim any username.
     fn party_of(&self, entry: &Entry) -> u64 {
         let network = match entry.ip() {
             Some(IpAddr::V4(ip)) => u64::from(ip.to_bits()),
@@ -136,7 +136,7 @@ impl Timeline {
         label
     }
 
-    /// The step of a reading that starts at `from`. A reading starts at 0.
+    /// The page at cursor `from`. The first cursor is 0.
     pub(crate) fn portion(&self, from: u64) -> Portion {
         let (start, number) = split(from);
         let ring = &self.rings[number];

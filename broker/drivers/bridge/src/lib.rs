@@ -1,9 +1,9 @@
-//! Bridges to other MQTT brokers.
+//! Bridges to remote MQTT brokers.
 //!
-//! A bridge is a member of a feed on this side, and an MQTT client on the far side. It acknowledges
-//! a message to one side only when the other side has it.
+//! A bridge consumes a local integration queue (feed) and is an MQTT client of the remote broker.
+//! It acknowledges a message only after the destination has accepted it.
 //!
-//! `relay` makes the decisions and is pure. `link` opens connections, and [`run`] joins the two.
+//! `relay` is the pure state machine, `link` opens connections, and [`run`] drives both.
 
 mod link;
 mod profile;
@@ -21,29 +21,29 @@ pub use relay::topics::local_filters;
 pub use run::run;
 pub use status::{Report, Status};
 
-/// The note of a queued message that already has its remote topic, QoS and RETAIN.
+/// Marks a queued message whose remote topic, QoS and RETAIN are already set.
 pub const DIRECT: &str = "direct";
 
 /// Makes a dead letter from a message, the failed action and the reason. To replay it, queue the
 /// message with the action as its note.
 pub type DeadLetter<'a> = &'a dyn Fn(&Queued, &str, &Sensitive) -> Vec<Publication>;
 
-/// A bridge, and what it needs from its broker.
+/// A bridge's settings and its dependencies on the local broker.
 #[derive(Clone, Copy)]
 pub struct Bridge<'a> {
     /// The validated settings.
     pub spec: &'a BridgeSpec,
-    /// The name of the cluster or the machine, for the default client identifier.
+    /// The cluster name or hostname, used in the default client ID.
     pub host: &'a str,
     /// The name of the bridge's feed.
     pub feed: &'a str,
-    /// The cluster's random identity, for the detection of loops.
+    /// The cluster's random ID, for loop detection.
     pub site: u64,
-    /// Where the bridge reports.
+    /// Receives the bridge's status.
     pub status: &'a Status,
     /// The broker's clock.
     pub now: &'a dyn Fn() -> Millis,
-    /// The format of dead letters.
+    /// Builds dead letters.
     pub dead_letter: DeadLetter<'a>,
 }
 

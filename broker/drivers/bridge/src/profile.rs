@@ -1,4 +1,4 @@
-//! What the far side allows, by its CONNACK, its profile and the settings. Pure.
+//! The remote broker's limits, derived from CONNACK, the bridge profile and the settings. Pure.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 
 use crate::Bridge;
 
-/// Most unacknowledged messages in each direction.
+/// Maximum unacknowledged messages per direction.
 pub(crate) const WINDOW_MAX: u16 = 1024;
-/// The window for QoS 2 in MQTT 3, which can't announce one. Mosquitto acknowledges and then drops
-/// what exceeds its own, which is 20 by default.
+/// The QoS 2 in-flight window for MQTT 3, which cannot negotiate one. Mosquitto acknowledges and
+/// then drops messages beyond its own window, 20 by default.
 const WINDOW_QOS_2: u16 = 10;
 
 const AWS_PAYLOAD_BYTES_MAX: usize = 128 << 10;
@@ -24,7 +24,7 @@ const AWS_CONTENT_TYPE_BYTES_MAX: usize = 256;
 const AWS_PROPERTY_BYTES_MAX: usize = 8 << 10;
 const AWS_BYTES_PER_MILLISECOND: u64 = 512;
 const AZURE_PACKET_BYTES_MAX: u32 = 256 << 10;
-/// Both services take 100 messages a second.
+/// AWS IoT Core and Azure IoT Hub both accept 100 messages per second.
 const CLOUD_GAP_MILLISECONDS: u64 = 10;
 
 /// The limits of one connection.
@@ -34,7 +34,7 @@ pub(crate) struct Limits {
     pub(crate) qos_max: QoS,
     profile: BridgeProfile,
     retains: bool,
-    /// Whether the next connection gets the unacknowledged messages again.
+    /// Whether unacknowledged messages are redelivered on the next connection.
     pub(crate) keeps_session: bool,
     pub(crate) packet_bytes_max: usize,
     pub(crate) keep_alive_seconds: u16,
@@ -84,7 +84,7 @@ impl Limits {
         }
     }
 
-    /// A message of this QoS waits while so many are in flight.
+    /// The in-flight limit for sending a message of this QoS.
     pub(crate) fn window(&self, qos: QoS) -> usize {
         usize::from(if qos == QoS::ExactlyOnce { self.window_qos_2 } else { self.window })
     }
@@ -94,7 +94,7 @@ impl Limits {
         self.retains && !(self.profile == BridgeProfile::AwsIotCore && topic.starts_with('$'))
     }
 
-    /// A QoS of the settings, as far as it is allowed.
+    /// Caps a configured QoS at the allowed maximum.
     pub(crate) fn qos(&self, asked: u8) -> QoS {
         least(self.qos_max, [QoS::from_u8(asked)])
     }
@@ -115,8 +115,8 @@ pub(crate) fn gap(profile: BridgeProfile, bytes: usize) -> u64 {
     }
 }
 
-/// The far side's topic for the state of the link. The services close a connection that publishes
-/// below `$SYS`.
+/// The remote topic for connection state notifications. The cloud services disconnect a client that
+/// publishes below `$SYS`.
 pub(crate) fn remote_notification_topic(bridge: &Bridge<'_>) -> Option<String> {
     let topic = bridge.notification_topic();
     let is_allowed = match bridge.spec.remote.profile {
@@ -127,7 +127,7 @@ pub(crate) fn remote_notification_topic(bridge: &Bridge<'_>) -> Option<String> {
     (is_allowed && bridge.spec.notifications == Notifications::Both).then_some(topic)
 }
 
-/// Says why AWS IoT Core would close the connection at this message.
+/// Rejects a message that would make AWS IoT Core close the connection.
 pub(crate) fn check_for_aws(topic: &str, payload: &[u8]) -> Result<(), String> {
     // The prefix of Basic Ingest does not count.
     let ingested = topic.strip_prefix("$aws/rules/").and_then(|rest| rest.split_once('/'));
@@ -143,10 +143,10 @@ pub(crate) fn check_for_aws(topic: &str, payload: &[u8]) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    Err(format!("AWS IoT Core takes {limit}"))
+    Err(format!("AWS IoT Core accepts {limit}"))
 }
 
-/// The same for the properties of a message in MQTT 5.0.
+/// Checks MQTT 5.0 properties against the AWS IoT Core limits.
 pub(crate) fn check_properties_for_aws(properties: &PublishProperties<'_>) -> Result<(), String> {
     let user = properties.user_properties.iter().map(|(name, value)| name.len() + value.len());
     let sizes = [
@@ -159,39 +159,39 @@ pub(crate) fn check_properties_for_aws(properties: &PublishProperties<'_>) -> Re
         ("a Content Type", properties.content_type.map_or(0, str::len), AWS_CONTENT_TYPE_BYTES_MAX),
     ];
     match sizes.into_iter().find(|(_, bytes, max)| bytes > max) {
-        Some((what, _, max)) => Err(format!("AWS IoT Core takes {what} of at most {max} bytes")),
+        Some((what, _, max)) => Err(format!("AWS IoT Core accepts {what} of at most {max} bytes")),
         None => Ok(()),
     }
 }
 
-/// The same for a CONNECT.
+/// Checks a CONNECT against the AWS IoT Core limits.
 pub(crate) fn check_connect_for_aws(
     client_id: &str,
     will: Option<&BridgeWill>,
 ) -> Result<(), String> {
     if client_id.len() > AWS_CLIENT_ID_BYTES_MAX {
         return Err(format!(
-            "AWS IoT Core takes client identifiers of at most {AWS_CLIENT_ID_BYTES_MAX} bytes: choose a shorter one"
+            "AWS IoT Core accepts client IDs of at most {AWS_CLIENT_ID_BYTES_MAX} bytes: choose a shorter one"
         ));
     }
     let checked = will.map_or(Ok(()), |will| check_for_aws(&will.topic, will.payload.as_bytes()));
     checked.map_err(|limit| format!("{limit}: change the will"))
 }
 
-/// Says why the service forbids a topic filter. It may close the connection at one, which would stop all
-/// other topics too.
+/// Rejects a topic filter that the cloud service forbids. Subscribing to it could close the
+/// connection and block all other topics.
 pub(crate) fn check_filter(profile: BridgeProfile, filter: &str) -> Result<(), String> {
     let shared = filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
     let real = shared.map_or(filter, |(_, real)| real);
     match profile {
         BridgeProfile::AwsIotCore if real.starts_with("$aws/rules/") => {
-            Err("AWS IoT Core takes no subscriptions to Basic Ingest".into())
+            Err("AWS IoT Core forbids subscriptions to Basic Ingest".into())
         }
         BridgeProfile::AwsIotCore => check_for_aws(real, b""),
         BridgeProfile::AzureIotHub
             if !filter.starts_with("devices/") && !filter.starts_with("$iothub/") =>
         {
-            Err("Azure IoT Hub takes only topic filters below devices/ and $iothub/".into())
+            Err("Azure IoT Hub accepts only topic filters below devices/ and $iothub/".into())
         }
         BridgeProfile::AzureIotHub | BridgeProfile::Generic => Ok(()),
     }
@@ -202,8 +202,8 @@ pub(crate) fn azure_device(client_id: &str) -> String {
     format!("devices/{}", client_id.replacen('/', "/modules/", 1))
 }
 
-/// Azure IoT Hub has one topic for a device's messages. The message's own topic, its identifier and
-/// its properties follow in the form of a URL's query. A message on the hub's own topic keeps its query.
+/// Azure IoT Hub has one telemetry topic per device. The original topic, message ID and properties
+/// are appended as a URL query. A message already on that topic keeps its query.
 pub(crate) fn azure_topic(client_id: &str, publish: &Publish<'_>, id: Option<u64>) -> String {
     if publish.topic.starts_with("$iothub/") {
         return publish.topic.to_owned();

@@ -1,4 +1,4 @@
-//! Moves messages between the feed, the relay and the connection.
+//! The bridge's event loop, which moves messages between the feed, the relay and the connection.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -15,17 +15,17 @@ use crate::link::{Dialler, Link};
 use crate::relay::{Broken, Relay};
 use crate::{Bridge, Report};
 
-/// How long a connection that ends on purpose waits for open acknowledgements.
+/// How long a graceful disconnect waits for outstanding acknowledgements.
 const DRAIN: Duration = Duration::from_secs(2);
-/// How long DISCONNECT may take, and the last notification.
+/// Timeout for the final notification and DISCONNECT.
 const FAREWELL: Duration = Duration::from_millis(500);
 /// A connection that lasts this long resets the back-off.
 const STABLE_MILLISECONDS: u64 = 10_000;
-/// A far side that leaves this much unread is not read either.
+/// Reading from the remote broker pauses while this much output is unwritten.
 const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 
-/// Runs a bridge until `stop`, and reconnects to the far side as often as needed. `member` must
-/// have its turn. The bridge ends at most three seconds after `stop`.
+/// Runs a bridge until `stop`, reconnecting as needed. `member` must be the feed's active consumer.
+/// Returns at most three seconds after `stop`.
 ///
 /// # Errors
 /// The feed can't be read. Unacknowledged messages stay in it.
@@ -47,7 +47,7 @@ struct Runner<'a, M: FeedMember> {
     member: &'a M,
     relay: Relay<'a>,
     publishing: Option<Publishing>,
-    /// `None` once the bridge is to stop.
+    /// `None` once shutdown has been requested.
     stop: Option<Pin<&'a mut dyn Future<Output = ()>>>,
 }
 
@@ -90,7 +90,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         Ok(())
     }
 
-    /// Uses a connection to its end. Returns the problem, unless the bridge ended it.
+    /// Runs a connection until it closes. Returns the error, unless the bridge closed it.
     async fn serve(
         &mut self,
         mut link: Link,
@@ -143,7 +143,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
             let step = self.step(now, |cx, relay| {
                 let (unwritten, now) = (connection.output().len(), clock());
                 let flushed = connection.poll_flush(cx);
-                // What the far side sent before it closed counts, although writing has failed.
+                // Process packets received before the close, even though the write failed.
                 if relay.listens() && unwritten < UNWRITTEN_BYTES_MAX {
                     let read =
                         connection.poll_frames(cx, |frame, out| relay.handle(now, frame, out));
@@ -164,7 +164,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         }
     }
 
-    /// Serves the local side while `future` runs. Returns `None` if the bridge is to stop.
+    /// Handles local events while `future` runs. Returns `None` on shutdown.
     async fn beside<F: Future>(&mut self, future: F) -> Result<Option<F::Output>, FeedError> {
         let (mut future, mut output) = (pin!(future), None);
         while output.is_none() && self.stop.is_some() {
@@ -173,7 +173,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         Ok(output)
     }
 
-    /// Waits for one event of the local side, or for `far`. Cancel-safe.
+    /// Waits for one local event, or for `far`. Cancel-safe.
     async fn step<T>(
         &mut self,
         now: Millis,
@@ -228,9 +228,9 @@ impl<'a, M: FeedMember> Runner<'a, M> {
     }
 }
 
-/// The pause before the next attempt. `noise` keeps many bridges from returning at once.
+/// The reconnect backoff. `noise` adds jitter, so that bridges do not reconnect together.
 fn back_off(remote: &BridgeRemote, failures: u32, noise: u64) -> Duration {
-    // AWS IoT Core takes one CONNECT a second from a client.
+    // AWS IoT Core accepts one CONNECT per second per client.
     let floor = if remote.profile == BridgeProfile::AwsIotCore { 1000 } else { 1 };
     let least = u64::from(remote.reconnect_min_milliseconds).max(floor);
     let longest = Duration::from_millis(remote.reconnect_max_milliseconds.into());

@@ -1,24 +1,24 @@
-//! What a bridge reports to other threads.
+//! Bridge status and counters, shared with other threads.
 
 use std::sync::{Mutex, PoisonError};
 
 /// The state of a bridge, and its counters on this broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Whether the far side has accepted the connection and answered the subscriptions.
+    /// Whether the remote broker has accepted the connection and responded to the subscriptions.
     pub connected: bool,
-    /// Connections that the far side accepted.
+    /// Connections that the remote broker accepted.
     pub connections: u64,
-    /// Messages that the far side took.
+    /// Messages that the remote broker accepted.
     pub sent: u64,
-    /// Messages from the far side that were published here.
+    /// Remote messages that were published locally.
     pub received: u64,
-    /// Messages that came back in a loop, expired, belong to a removed subscription, or are dropped with
-    /// an outage. Incoming messages of QoS 0 also count if they find no room while this cluster takes none.
+    /// Messages that looped, expired, matched a removed subscription, or were dropped during an
+    /// outage. Includes inbound QoS 0 messages that overflow while this cluster accepts none.
     pub skipped: u64,
-    /// Messages that either side refused for good.
+    /// Messages that either broker permanently rejected.
     pub dead_letters: u64,
-    /// Connections and publications that failed and were repeated.
+    /// Failed connections and publications that were retried.
     pub retries: u64,
     /// The current problem.
     pub error: Option<String>,

@@ -1,12 +1,12 @@
-//! Why a source gave no verdict. Pure.
+//! The error type for calls to external systems. Pure.
 
 use std::error::Error;
 use std::fmt::Display;
 
-/// Most characters of a failure's text. Servers write parts of it.
+/// Maximum error length in characters, since servers supply part of the text.
 const TEXT_CHARS_MAX: usize = 500;
 
-/// The result of a call to an outside system.
+/// The result of a call to an external system.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// A failure, with a text for logs and statuses. A server's reply to a request with data may quote that
@@ -16,12 +16,12 @@ pub enum Failure {
     /// It affects every user, and counts towards the circuit breaker. A client must not be able to
     /// cause it.
     Source(String),
-    /// The server works, and objects to this user or request only.
+    /// The server is healthy and rejects only this user or request.
     User(String),
 }
 
 impl Failure {
-    /// An error with its causes. One of TLS is told in words.
+    /// Formats an error with its causes. TLS errors get a readable explanation.
     pub fn of(error: &(dyn Error + 'static)) -> Self {
         if let Some(words) = broker_certificates::in_words(error) {
             return Self::Source(words);
@@ -36,7 +36,7 @@ impl Failure {
         Self::Source(text)
     }
 
-    /// Names the file, server or step that failed.
+    /// Prefixes the file, server or step that failed.
     pub fn at(mut self, place: impl Display) -> Self {
         let (Self::Source(text) | Self::User(text)) = &mut self;
         *text = format!("{place}: {text}");

@@ -27,7 +27,7 @@ pub async fn secret(secret: &Secret) -> Result<Zeroizing<String>> {
     }))
 }
 
-/// Like [`secret`], for one that may be absent.
+/// Like [`secret`], for an optional secret.
 pub async fn optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<String>>> {
     match given {
         Some(given) => secret(given).await.map(Some),
@@ -35,7 +35,7 @@ pub async fn optional_secret(given: Option<&Secret>) -> Result<Option<Zeroizing<
     }
 }
 
-/// A secret that may be binary. A file that is not UTF-8 counts byte for byte.
+/// Reads a possibly binary secret. A file that is not UTF-8 is used verbatim.
 pub async fn key(given: &Secret) -> Result<Zeroizing<Vec<u8>>> {
     if let Secret::File { file } = given {
         let bytes = Zeroizing::new(bytes(file).await?);

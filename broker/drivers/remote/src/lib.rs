@@ -1,4 +1,4 @@
-//! What all clients of outside systems share: secrets, TLS, HTTP, databases and pools.
+//! Shared client code for external systems: secrets, TLS, HTTP, databases and connection pools.
 
 pub mod failure;
 pub mod files;

@@ -33,7 +33,7 @@ pub async fn options(login: Login<'_>, database: &str) -> Result<OptsBuilder> {
     })
 }
 
-/// Sets a variable of the session, unless the server refuses it.
+/// Sets a session variable, ignoring a rejection by the server.
 pub async fn set_if_known(connection: &mut Conn, setting: &str) -> Result<()> {
     match connection.query_drop(format!("SET SESSION {setting}")).await {
         Ok(()) | Err(Error::Server(_)) => Ok(()),
@@ -42,7 +42,7 @@ pub async fn set_if_known(connection: &mut Conn, setting: &str) -> Result<()> {
 }
 
 async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
-    // The library takes no verifier. It verifies with webpki, and the algorithms of the process.
+    // The library accepts no custom verifier: it uses webpki with the default crypto provider.
     let _ = Arc::unwrap_or_clone(broker_certificates::provider()).install_default();
     let files = tls.certificate_file.clone().zip(tls.key_file.clone());
     let identity = files.map(|(chain, key)| ClientIdentity::new(chain.into(), key.into()));
@@ -50,7 +50,7 @@ async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
     Ok(match tls.mode {
         TlsMode::Disable => None,
         TlsMode::Require => Some(options.with_danger_accept_invalid_certs(true)),
-        // The library's switch for skipping only the name has no effect with this rustls.
+        // The library's option to skip only hostname verification has no effect with this rustls.
         TlsMode::VerifyFull | TlsMode::VerifyCa => {
             let anchors = anchors(tls).await?;
             let roots = anchors.iter().map(|anchor| anchor.to_vec().into()).collect();
@@ -59,7 +59,7 @@ async fn tls_options(tls: &RemoteTls) -> Result<Option<SslOpts>> {
     })
 }
 
-/// The parts of messages that quote no value.
+/// Error message fragments that contain no user data.
 const PHRASES: &[&str] = &[
     "Duplicate entry",
     "Incorrect {} value",
@@ -90,7 +90,7 @@ const PHRASES: &[&str] = &[
 /// A trigger or a procedure has used `SIGNAL`.
 const SIGNALLED: u16 = 1644;
 
-/// The error or warning of a statement that ran on data.
+/// Describes an error or warning from a statement that ran on user data.
 pub fn describe(code: u16, message: &str) -> Sensitive {
     let meaning = match code {
         SIGNALLED => "a trigger or procedure raised an error".to_owned(),

@@ -1,4 +1,4 @@
-//! Sockets, and the tasks that serve them.
+//! TCP and TLS connection helpers, timeouts and socket tasks.
 
 use std::io;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use tokio_rustls::TlsConnector;
 use crate::failure::{Failure, Result};
 use crate::tls::client_config;
 
-/// Where a database server is, and how the broker logs in.
+/// A database server's address and credentials.
 #[derive(Clone, Copy)]
 pub struct Login<'a> {
     /// `host` or `host:port`. SQL servers also take the path of a Unix socket.
     pub address: &'a str,
-    /// The broker's user.
+    /// The username that the broker connects with.
     pub username: Option<&'a Secret>,
     /// That user's password.
     pub password: Option<&'a Secret>,
@@ -39,7 +39,7 @@ pub fn host_and_port(address: &str, default_port: u16) -> Result<(&str, u16)> {
         .ok_or_else(|| Failure::Source("the address must be host or host:port".into()))
 }
 
-/// Joins a host and a port that a server has named.
+/// Formats a server-reported host and port as an address.
 pub fn address_of(host: &str, port: impl std::fmt::Display) -> String {
     let is_bare_v6 = host.contains(':') && !host.starts_with('[');
     if is_bare_v6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
@@ -55,7 +55,7 @@ pub async fn connect(
     Ok(secure(stream, host, client_config(tls).await?.into()).await?)
 }
 
-/// Opens a TCP connection that sends without delay.
+/// Opens a TCP connection with `TCP_NODELAY`.
 pub async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     let stream = TcpStream::connect((host, port)).await?;
     stream.set_nodelay(true).map(|()| stream)
@@ -71,7 +71,7 @@ pub async fn secure(
     Ok(Box::new(TlsConnector::from(config).connect(name, stream).await?))
 }
 
-/// Abandons `future` after `timeout`.
+/// Cancels `future` after `timeout`.
 pub async fn within<F: Future>(timeout: Duration, future: F) -> Result<F::Output> {
     let outcome = tokio::time::timeout(timeout, future).await;
     outcome.map_err(|_| Failure::Source(format!("no answer within {timeout:?}")))
@@ -86,7 +86,7 @@ impl SocketTask {
         Self(tokio::spawn(future.map(drop)))
     }
 
-    /// Waits until the task ends by itself.
+    /// Waits for the task to complete.
     pub async fn finish(mut self) {
         let _ = (&mut self.0).await;
     }

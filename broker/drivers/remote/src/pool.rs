@@ -1,7 +1,7 @@
-//! A bounded set of connections to one server.
+//! A bounded connection pool for one server.
 //!
-//! A connection returns to the pool only after a complete exchange. So the late reply to an
-//! abandoned request never reaches another user.
+//! A connection returns to the pool only after a complete exchange, so a late reply to a cancelled
+//! request never reaches another user.
 
 use std::time::{Duration, Instant};
 
@@ -11,20 +11,20 @@ use crate::failure::{Failure, Result};
 use crate::net::within;
 
 const CONNECTIONS_DEFAULT: u16 = 4;
-/// An older connection is not used again. The pool thus follows DNS and new credentials, and avoids
-/// connections that a firewall has forgotten.
+/// Older connections are not reused, so the pool picks up DNS and credential changes, and avoids
+/// connections that a firewall has dropped.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
-/// How to talk to a server. A request must be safe to repeat.
+/// A request-response protocol. Requests must be safe to retry.
 pub trait Protocol: Send + Sync {
     /// An open connection. Dropping it closes it.
     type Connection: Send;
-    /// What the broker sends.
+    /// The request type.
     type Request: Sync;
-    /// What the server answers.
+    /// The response type.
     type Reply: Send;
 
-    /// The server's name in messages.
+    /// The server address, for error messages.
     fn address(&self) -> &str;
 
     /// Connects and logs in.
@@ -47,7 +47,7 @@ pub struct Pool<P: Protocol> {
 }
 
 impl<P: Protocol> Pool<P> {
-    /// An empty pool. It connects at the first request.
+    /// Creates an empty pool that connects on the first request.
     pub fn new(protocol: P, connections_max: Option<u16>) -> Self {
         let permits = Semaphore::new(connections_max.unwrap_or(CONNECTIONS_DEFAULT).into());
         Self { protocol, permits, idle: Mutex::default() }
@@ -66,7 +66,7 @@ impl<P: Protocol> Pool<P> {
         outcome.map_err(|failure| failure.at(self.protocol.address()))
     }
 
-    /// The server.
+    /// Returns the protocol implementation.
     pub fn protocol(&self) -> &P {
         &self.protocol
     }

@@ -21,7 +21,7 @@ pub struct Connection {
     socket: Option<SocketTask>,
     tls: MakeRustlsConnect,
     timeout: Duration,
-    /// Whether a statement runs. Dropping the connection then cancels it.
+    /// Whether a statement is running. Dropping the connection then cancels it.
     pub is_busy: bool,
 }
 
@@ -43,7 +43,7 @@ impl Connection {
         if let Some(password) = optional_secret(password).await? {
             config.password(password.as_bytes());
         }
-        // The library wants a connector in any case. This one reads no files.
+        // The library always requires a connector. This one reads no files.
         let unused = RemoteTls { mode: TlsMode::Require, ..RemoteTls::default() };
         let is_plain = is_socket || tls.mode == TlsMode::Disable;
         let (mode, tls) =
@@ -56,7 +56,8 @@ impl Connection {
 }
 
 impl Drop for Connection {
-    /// Cancels an abandoned query. Behind a lock, such queries would fill the server's connections.
+    /// Cancels an abandoned query. Blocked on a lock, such queries would exhaust server
+    /// connections.
     fn drop(&mut self) {
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let cancel = self.is_busy.then(|| (self.client.cancel_token(), self.tls.clone()));
@@ -65,14 +66,14 @@ impl Drop for Connection {
             if let Some((token, tls)) = cancel {
                 let _ = token.cancel_query(tls).await;
             } else if let Some(socket) = socket {
-                // The task says goodbye, so that the server logs no lost connection.
+                // Terminate cleanly, so that the server does not log a lost connection.
                 socket.finish().await;
             }
         }));
     }
 }
 
-/// What SQLSTATEs mean, by their start. The first match counts.
+/// Descriptions by SQLSTATE prefix. The first match wins.
 const MEANINGS: &[(&str, &str)] = &[
     ("08", "connection exception"),
     ("0A", "feature not supported"),
@@ -111,7 +112,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ("P0", "a function raised an exception"),
     ("XX", "internal error"),
 ];
-/// Parts of messages that say more than their SQLSTATE.
+/// Message fragments that are more specific than their SQLSTATE.
 const PHRASES: &[&str] = &[
     "database is not accepting commands",
     "no partition of relation",
@@ -120,10 +121,10 @@ const PHRASES: &[&str] = &[
     "tuple decompression limit exceeded",
 ];
 
-/// The error of a statement that ran on data. A function can put that data into any error.
+/// Describes the error of a statement that ran on user data, which any error may quote.
 pub fn describe(error: &DbError) -> Sensitive {
     let (code, message) = (error.code().code(), error.message());
-    // The detail is left out, since it shows whole rows.
+    // Omit the detail field, which contains whole rows.
     let full = format!("{message} (SQLSTATE {code})");
     // An error in a function or a parameter has a context.
     let is_direct = error.where_().is_none();

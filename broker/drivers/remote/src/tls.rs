@@ -1,4 +1,4 @@
-//! TLS towards a source.
+//! TLS client configuration for external systems.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -21,7 +21,7 @@ static SYSTEM: LazyLock<Certificates> = LazyLock::new(|| {
     found
 });
 
-/// Public CAs name every host in subjectAltName, and nobody's own certificate is among them.
+/// Strict verification suffices: public CAs use subjectAltName, and none is a pinned leaf.
 static PUBLIC: LazyLock<Arc<Trust>> = LazyLock::new(|| {
     Arc::new(match Trust::strict(&SYSTEM) {
         Ok(trust) if !SYSTEM.is_empty() => trust,
@@ -29,8 +29,8 @@ static PUBLIC: LazyLock<Arc<Trust>> = LazyLock::new(|| {
     })
 });
 
-/// The certificates that the server's own must lead to. The list is empty on a system without any,
-/// such as the broker's image. Mozilla's list applies then.
+/// Returns the trust anchors for verifying the server. The list is empty on a system without any,
+/// such as the broker image; Mozilla's roots then apply.
 pub async fn anchors(tls: &RemoteTls) -> Result<Certificates> {
     match &tls.ca_file {
         Some(path) => authorities(path).await,
@@ -38,7 +38,7 @@ pub async fn anchors(tls: &RemoteTls) -> Result<Certificates> {
     }
 }
 
-/// The certificates of `ca_file` and of the files in `folder`. The folder may hold other files too.
+/// Reads the certificates in `ca_file` and `folder`. The directory may also contain other files.
 async fn anchors_with(tls: &RemoteTls, folder: &Path) -> Result<Certificates> {
     let located = |error| Failure::from(error).at(folder.display());
     let mut found = if tls.ca_file.is_some() { anchors(tls).await? } else { Vec::new() };
@@ -46,7 +46,7 @@ async fn anchors_with(tls: &RemoteTls, folder: &Path) -> Result<Certificates> {
     while let Some(entry) = entries.next_entry().await.map_err(located)? {
         found.extend(authorities(&entry.path()).await.unwrap_or_default());
     }
-    let none = || Failure::Source(format!("{} must hold certificates in PEM", folder.display()));
+    let none = || Failure::Source(format!("{} must contain PEM certificates", folder.display()));
     if found.is_empty() { Err(none()) } else { Ok(found) }
 }
 
@@ -54,7 +54,9 @@ async fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     let (mut bytes, max) = (Zeroizing::new(Vec::new()), pem::FILE_BYTES_MAX);
     let read = async { File::open(path).await?.take(max + 1).read_to_end(&mut bytes).await };
     if read.await.map_err(|error| Failure::from(error).at(path.display()))? as u64 > max {
-        return Err(Failure::Source(format!("it is longer than {max} bytes")).at(path.display()));
+        return Err(
+            Failure::Source(format!("the file is longer than {max} bytes")).at(path.display())
+        );
     }
     Ok(pem::plain(bytes))
 }
@@ -83,7 +85,7 @@ pub async fn client_config(tls: &RemoteTls) -> Result<ClientConfig> {
     client_config_with(tls, None).await
 }
 
-/// Like [`client_config`]. The certificates in `ca_dir` take the place of the system's.
+/// Like [`client_config`], but the certificates in `ca_dir` replace the system roots.
 pub async fn client_config_with(tls: &RemoteTls, ca_dir: Option<&Path>) -> Result<ClientConfig> {
     let check = match tls.mode {
         TlsMode::Require => ServerCheck::Nothing,

@@ -1,4 +1,4 @@
-//! HTTP/1.1 requests to one URL. Redirects are not followed, so a password goes nowhere else.
+//! HTTP/1.1 client for one URL. Redirects are not followed, so credentials cannot leak.
 
 use broker_config::RemoteTls;
 use bytes::Bytes;
@@ -13,13 +13,13 @@ use crate::failure::{Failure, Result};
 use crate::net::{self, SocketTask, Stream};
 use crate::pool::Protocol;
 
-/// Longest HTTP body or MySQL packet.
+/// Maximum size of an HTTP body or MySQL packet.
 pub const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// An open connection. Dropping it closes it.
 pub type Connection = (SendRequest<Full<Bytes>>, SocketTask);
 
-/// Begins to speak HTTP/1.1 on a stream.
+/// Starts an HTTP/1.1 connection on a stream.
 pub async fn speak(stream: Box<dyn Stream>) -> hyper::Result<Connection> {
     let (sender, socket) = handshake(TokioIo::new(stream)).await?;
     Ok((sender, SocketTask::spawn(socket)))
@@ -52,7 +52,7 @@ impl Endpoint {
         &self.target
     }
 
-    /// Sends a request with a path of its own, and leaves the response's body to the caller.
+    /// Sends a request with its own path. The caller reads the response body.
     pub async fn send(
         &self,
         (sender, _): &mut Connection,
@@ -65,7 +65,7 @@ impl Endpoint {
     }
 }
 
-/// Fetches a document over a connection of its own.
+/// Fetches a document over a dedicated connection.
 pub async fn get(url: &str, tls: &RemoteTls) -> Result<Bytes> {
     let fetch = async {
         let endpoint = Endpoint::new(url, tls)?;
@@ -75,13 +75,13 @@ pub async fn get(url: &str, tls: &RemoteTls) -> Result<Bytes> {
             (status, _) => Err(unexpected(status)),
         }
     };
-    // The query may hold a key.
+    // The query string may contain an API key.
     fetch.await.map_err(|failure| failure.at(url.split('?').next().unwrap_or_default()))
 }
 
-/// The failure for a status that the caller has no use for.
+/// The error for an unexpected HTTP status.
 pub fn unexpected(status: StatusCode) -> Failure {
-    Failure::Source(format!("the server answered with status {}", status.as_u16()))
+    Failure::Source(format!("the server returned status {}", status.as_u16()))
 }
 
 impl Protocol for Endpoint {
@@ -108,6 +108,9 @@ impl Protocol for Endpoint {
         *request.uri_mut() = self.target.clone();
         let (head, body) = self.send(connection, request).await?.into_parts();
         let body = Limited::new(body, REPLY_BYTES_MAX).collect().await;
-        Ok((head.status, body.map_err(|error| Failure::of(&*error).at("the body"))?.to_bytes()))
+        Ok((
+            head.status,
+            body.map_err(|error| Failure::of(&*error).at("response body"))?.to_bytes(),
+        ))
     }
 }

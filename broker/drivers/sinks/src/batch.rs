@@ -1,13 +1,13 @@
-//! Finds the items that make a target refuse a whole batch.
+//! Bisects a rejected batch to isolate the offending items.
 
 use std::ops::Range;
 
 use crate::{Doubt, Outcome, Result};
 
-/// Writes `runs`, which cover the positions from 0 in order, and gives each position its outcome.
+/// Writes `runs`, contiguous index ranges starting at 0, and returns each item's outcome.
 ///
-/// `attempt` writes all of a range or nothing. A range that is turned down is halved until the bad
-/// items stand alone. Nothing is written after a failure or a doubt, so a retry keeps the order.
+/// `attempt` writes a range atomically. A rejected range is bisected until the bad items are
+/// isolated. Writing stops at a failure or an ambiguous rejection, so a retry preserves order.
 pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
     mut runs: Vec<Range<usize>>,
     attempt: impl Fn(Range<usize>) -> F,
@@ -15,7 +15,7 @@ pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
     let count = runs.last().map_or(0, |run| run.end);
     let mut outcomes = Vec::with_capacity(count);
     runs.reverse();
-    // The end of the last range that was turned down, and of the last one before a part passed.
+    // The end of the last rejected range, and of the last one in which a part succeeded.
     let (mut failed_until, mut singled_until) = (0, 0);
     while let Some(run) = runs.pop() {
         match attempt(run.clone()).await {
@@ -44,7 +44,7 @@ pub(crate) async fn write<F: Future<Output = Result<Outcome>>>(
     outcomes
 }
 
-/// The ranges of neighbours that may share a request.
+/// Returns ranges of adjacent items that can share a request.
 pub(crate) fn runs<T>(items: &[T], is_alike: impl FnMut(&T, &T) -> bool) -> Vec<Range<usize>> {
     let mut end = 0;
     let range = |run: &[T]| {

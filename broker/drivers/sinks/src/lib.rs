@@ -1,11 +1,11 @@
-//! Drivers that write batches to the targets of rules.
+//! Sink drivers, which write batches of rule output to external systems.
 //!
-//! A [`Sink`] tells what became of each item. Queues, back-off and dead letters belong to its
-//! caller. A new kind of target implements `Driver`.
+//! A [`Sink`] returns an outcome per item. The caller handles queues, backoff and dead letters. To
+//! add a sink type, implement `Driver`.
 //!
-//! Within a driver, `Failure::Source` stands for [`Fault::Unavailable`] and `Failure::User` for
-//! [`Fault::Setup`]. Both hold up the queue, so the content of a message must not cause them. An
-//! answer that a driver doesn't know for certain is a [`Doubt`], which the caller settles by experiment.
+//! Within a driver, `Failure::Source` maps to [`Fault::Unavailable`] and `Failure::User` to
+//! [`Fault::Setup`]. Both block the queue, so message content must not cause them. A response that
+//! a driver cannot classify is returned as [`Doubt`], which the caller resolves by probing.
 
 // A build without some drivers leaves parts of the shared code unused.
 #![cfg_attr(
@@ -19,14 +19,14 @@
     allow(unused)
 )]
 
-/// The given kind of request in each item. Any other kind ends the function with a failure.
+/// Extracts the given request variant from each item. Returns an error on any other variant.
 macro_rules! requests {
     ($items:expr, $kind:ident) => {
         $items
             .iter()
             .map(|item| match item.request {
                 broker_pipeline::Request::$kind(request) => Ok(request),
-                _ => Err(Failure::User("the action does not fit the type of the sink".into())),
+                _ => Err(Failure::User("the action does not match the sink type".into())),
             })
             .collect::<Result<Vec<_>>>()?
     };
@@ -52,11 +52,11 @@ pub use outcome::{Doubt, Fault, Item, Outcome};
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// What the drivers report if they offer TLS to a server without it.
+/// Error fragments that suggest the server does not support TLS.
 const SIGNS_OF_NO_TLS: [&str; 4] =
     ["not support TLS", "asked for SSL", "handshake eof", "no answer within"];
 
-/// One kind of target. [`Sink`] describes the methods.
+/// The implementation of one sink type. [`Sink`] documents the methods.
 trait Driver: Send + Sync {
     fn probe<'a>(&'a self, statements: &'a [&str]) -> BoxFuture<'a, Result<()>>;
 
@@ -74,7 +74,7 @@ pub struct Sink {
 }
 
 impl Sink {
-    /// Opens no connection and no file. Fails if the build lacks the driver, or the URL is malformed.
+    /// Creates the sink without I/O. Fails if the build lacks the driver or the URL is malformed.
     pub fn new(spec: &SinkSpec) -> Result<Self, Fault> {
         let driver: Box<dyn Driver> = match spec.target() {
             #[cfg(feature = "postgresql")]
@@ -100,14 +100,14 @@ impl Sink {
             Some(SinkTarget::Postgresql(config) | SinkTarget::Mysql(config)) => Some(&config.tls),
             Some(SinkTarget::Redis(config)) => Some(&config.tls),
             Some(SinkTarget::Kafka(config)) => Some(&config.tls),
-            // The URL decides.
+            // The URL scheme selects TLS.
             Some(SinkTarget::Http(_)) | None => None,
         };
         Ok(Self { driver, has_tls: tls.is_some_and(|tls| tls.mode != TlsMode::Disable) })
     }
 
-    /// Checks that the target answers. An SQL server also checks the tables, columns and rights of
-    /// `statements`, without running them.
+    /// Checks that the target responds. An SQL server also validates the tables, columns and
+    /// privileges that `statements` need, without running them.
     pub async fn probe(&self, statements: &[&str]) -> Result<(), Fault> {
         self.driver.probe(statements).await.map_err(|mut failure| {
             if let Failure::Source(text) = &mut failure
@@ -137,7 +137,7 @@ impl Sink {
 
 fn no_driver(kind: Option<SinkKind>) -> Fault {
     let feature = match kind {
-        None => return Fault::Setup("give the sink exactly one target".into()),
+        None => return Fault::Setup("a sink must have exactly one target".into()),
         Some(SinkKind::Http) => "webhook",
         Some(kind) => kind.name(),
     };

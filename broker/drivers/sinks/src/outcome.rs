@@ -1,4 +1,4 @@
-//! What a sink is given, and what becomes of it. Pure.
+//! Sink input items and their delivery outcomes. Pure.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use broker_remote::Failure;
 /// One rendered action for one row of a rule.
 #[derive(Clone, Copy)]
 pub struct Item<'a> {
-    /// The message's number in the cluster.
+    /// The cluster-wide message ID.
     pub id: u64,
-    /// Which of the message's rows this is, from 0. Only `FOREACH` gives several.
+    /// The zero-based row index within the message. Only `FOREACH` yields several rows.
     pub row: u32,
-    /// Tells the action from all others that get this message. Letters and digits.
+    /// An alphanumeric action ID, unique among the actions that receive this message.
     pub action: &'a str,
-    /// What to write.
+    /// The rendered request.
     pub request: &'a Request,
 }
 
 impl Item<'_> {
-    /// A receiver recognises a repetition by this text.
+    /// The idempotency key, which lets a receiver detect duplicates.
     pub(crate) fn key(&self) -> String {
         match self.row {
             0 => self.id.to_string(),
@@ -29,39 +29,39 @@ impl Item<'_> {
     }
 }
 
-/// What became of one item.
+/// The result of writing one item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The target has confirmed it.
     Delivered,
-    /// The target refuses this item for good, for the given reason.
+    /// The target permanently rejected the item, for the given reason.
     Refused(Sensitive),
     /// It must be written again. The target may already have it.
     Retry(Fault),
-    /// The target has turned it down, and either of them may be at fault.
+    /// Rejected, but the fault may lie with either the item or the target.
     Doubted(Doubt),
-    /// It was not written, since an item before it is in doubt.
+    /// Not attempted, because an earlier item's rejection was ambiguous.
     Untried,
 }
 
-/// An answer that may blame one item, or all of them.
+/// A rejection that may be specific to one item or affect all items.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
-    /// One line.
+    /// A single-line description.
     pub reason: Sensitive,
-    /// Whether the target gives this answer every time, and not by chance.
+    /// Whether the rejection is deterministic.
     pub is_firm: bool,
-    /// Whether this write has shown already that the item fails while others pass.
+    /// Whether this write already showed that the item fails while others succeed.
     pub is_singled_out: bool,
 }
 
 impl Outcome {
-    /// A refusal. The reason becomes one line of limited length.
+    /// A permanent rejection. The reason is truncated to one line.
     pub(crate) fn refused(reason: impl Into<Sensitive>) -> Self {
         Self::Refused(reason.into().map(|text| Failure::User(text.into()).text()))
     }
 
-    /// A doubt, whose reason is cut in the same way.
+    /// An ambiguous rejection. The reason is truncated to one line.
     pub(crate) fn doubted(reason: impl Into<Sensitive>, is_firm: bool) -> Self {
         let reason = reason.into().map(|text| Failure::User(text.into()).text());
         Self::Doubted(Doubt { reason, is_firm, is_singled_out: false })
@@ -74,13 +74,13 @@ impl From<Failure> for Outcome {
     }
 }
 
-/// Why a target takes nothing at present. The text is one line without payloads or secrets.
+/// Why a target currently accepts no writes. The text is one line without payloads or secrets.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The connection or the login fails, or the target is overloaded.
     #[error("{0}")]
     Unavailable(Arc<str>),
-    /// The target answers, but lacks a table, column, topic or right.
+    /// The target responds, but a table, column, topic or permission is missing.
     #[error("{0}")]
     Setup(Arc<str>),
 }

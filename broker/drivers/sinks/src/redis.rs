@@ -1,4 +1,4 @@
-//! The sink `redis`. A batch is one pipeline for each server.
+//! The Redis sink. A batch is sent as one pipeline per server.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use tokio::sync::Mutex;
 
 use crate::{Driver, Item, Outcome, Result, timeout};
 
-/// Most actions whose last command is remembered. One more empties the list.
+/// Maximum actions whose last command is cached. Overflow clears the cache.
 const ACTIONS_MAX: usize = 256;
 
 pub(crate) struct Redis {
     servers: RedisServers,
-    /// In a cluster, the last command of each action that has run.
+    /// For Redis Cluster, each action's last successful command.
     passed: Option<Mutex<BTreeMap<String, Cmd>>>,
 }
 
@@ -27,7 +27,7 @@ impl Redis {
         Self { servers, passed: config.cluster.then(Mutex::default) }
     }
 
-    /// A command that passes at one node of a cluster does not clear another node.
+    /// Success on one cluster node does not prove that another node is healthy.
     async fn blame_nodes(&self, action: &str, commands: &[Cmd], replies: &mut [Result<Value>]) {
         let Some(passed) = &self.passed else { return };
         let has_passed =
@@ -49,7 +49,7 @@ impl Redis {
 
 impl Driver for Redis {
     fn probe<'a>(&'a self, _: &'a [&str]) -> BoxFuture<'a, Result<()>> {
-        // The user needs no right to PING, so any reply will do.
+        // Any reply suffices, so the user needs no permission to run PING.
         Box::pin(async move { self.servers.ask(&cmd("PING")).await.map(drop) })
     }
 
@@ -68,7 +68,8 @@ impl Driver for Redis {
             let mut replies = self.servers.run(&commands, ordered).await;
             self.blame_nodes(items[0].action, &commands, &mut replies).await;
             let mut outcomes: Vec<_> = replies.into_iter().map(judge).collect();
-            // Redis runs the commands in order, so one that passes clears the server for those before it.
+            // Redis runs commands in order, so a success shows that it was healthy for earlier
+            // ones.
             let last_pass = outcomes.iter().rposition(|o| *o == Outcome::Delivered);
             for outcome in &mut outcomes[..last_pass.unwrap_or(0)] {
                 if let Outcome::Doubted(doubt) = outcome {

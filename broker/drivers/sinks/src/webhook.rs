@@ -1,4 +1,4 @@
-//! The sink `http`. Redirects are not followed, so credentials go nowhere else.
+//! The HTTP (webhook) sink. Redirects are not followed, so credentials cannot leak.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::{Duration, Instant};
@@ -18,16 +18,16 @@ use tokio::sync::Mutex;
 
 use crate::{Driver, Item, Link, Outcome, Result, batch};
 
-/// A longer response costs the connection, but still counts.
+/// A longer response closes the connection, but its status still applies.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
-/// The longest pause that a service can ask for.
+/// Maximum `Retry-After` delay.
 const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct Webhook {
     config: HttpSink,
     link: Link<Service>,
     connections_max: usize,
-    /// Until when the service wants no request, and the status that said so.
+    /// The `Retry-After` deadline, and the status that came with it.
     pause: Mutex<Option<(Instant, StatusCode)>>,
 }
 
@@ -44,7 +44,7 @@ impl Webhook {
         })
     }
 
-    /// The sink's own headers, with the present content of their files.
+    /// Builds the sink's headers from the current contents of their files.
     async fn headers(&self) -> Result<HeaderMap> {
         let HttpSink { username, password, bearer_token, .. } = &self.config;
         let mut headers = HeaderMap::new();
@@ -65,7 +65,7 @@ impl Webhook {
         Ok(headers)
     }
 
-    /// Sends one request after the other.
+    /// Sends the requests sequentially.
     async fn send_all(
         &self,
         items: &[Item<'_>],
@@ -89,7 +89,7 @@ impl Webhook {
     async fn send(&self, request: Request<Bytes>) -> Result<StatusCode> {
         let pause = *self.pause.lock().await;
         if let Some((_, status)) = pause.filter(|(end, _)| Instant::now() < *end) {
-            return Err(Failure::Source(format!("the service answered {status} with Retry-After")));
+            return Err(Failure::Source(format!("the service returned {status} with Retry-After")));
         }
         let (status, headers) = self.link.send(Some(request)).await?;
         if let (429 | 503, Some(pause)) = (status.as_u16(), asked_pause(&headers, Timestamp::now()))
@@ -182,7 +182,7 @@ impl Protocol for Service {
             return Ok(Default::default());
         };
         let (head, body) = self.0.send(connection, request.clone()).await?.into_parts();
-        // The body is no part of a reason, because a service may repeat credentials there.
+        // Keep the body out of errors, because a service may echo credentials.
         let _ = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         Ok((head.status, head.headers))
     }
@@ -199,12 +199,12 @@ fn asked_pause(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
 }
 
 fn judge(status: StatusCode, is_path_fixed: bool) -> Result<Outcome> {
-    let text = || format!("the service answered {status}");
+    let text = || format!("the service returned {status}");
     match status.as_u16() {
         200..300 => Ok(Outcome::Delivered),
         400 | 413 | 422 => Ok(Outcome::refused(text())),
         401 | 407 | 408 | 421 | 423 | 425 | 429 | 502..=504 => Err(Failure::Source(text())),
-        // One of several servers may fail, or lack a path that no message has chosen.
+        // One of several backends may be failing, or lack a statically configured path.
         other => Ok(Outcome::doubted(text(), other < 500 && !is_path_fixed)),
     }
 }
@@ -225,7 +225,7 @@ fn json_array(calls: &[&HttpRequest]) -> Result<Vec<u8>> {
     for call in calls {
         // A body such as `1,2` would become two elements.
         Value::from_json(&call.body)
-            .map_err(|_| Failure::User("the body is not JSON, so it can't join an array".into()))?;
+            .map_err(|_| Failure::User("cannot batch a body that is not JSON".into()))?;
         array.push(if array.is_empty() { b'[' } else { b',' });
         array.extend(call.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&call.body));
     }

@@ -1,4 +1,4 @@
-//! One interface for every kind of source.
+//! The common interface of all identity provider drivers.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -14,16 +14,16 @@ use crate::service::Service;
 use crate::sql::Sql;
 use broker_remote::failure::{Failure, Result};
 
-/// Longest user name that a server is asked about. Servers hang up on very long ones.
+/// Maximum username length sent to a server. Servers disconnect on very long names.
 const USERNAME_BYTES_MAX: usize = 1_024;
 
-/// A kind of source.
+/// The implementation of one identity provider type.
 pub(crate) trait Ask: Send + Sync {
     fn concerns(&self, question: &Question) -> bool {
         (1..=USERNAME_BYTES_MAX).contains(&question.username.len())
     }
 
-    /// Whether it answers questions about topics.
+    /// Whether it supports per-topic authorisation.
     fn decides_topics(&self) -> bool {
         false
     }
@@ -36,24 +36,24 @@ pub(crate) fn text_password(question: &Question) -> Option<&str> {
     str::from_utf8(question.password.as_ref()?).ok()
 }
 
-/// A source that this broker can't use.
+/// An identity provider that this broker cannot use.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("authentication {name:?}: {advice}")]
 pub struct SetupError {
-    /// The source.
+    /// The provider name.
     pub name: String,
-    /// The change to make.
+    /// How to fix the error.
     pub advice: String,
 }
 
-/// The client of one source. It connects at the first question.
+/// The client for one identity provider. It connects on the first request.
 pub struct Driver {
     client: Box<dyn Ask>,
     traits: Traits,
 }
 
 impl Driver {
-    /// Makes the client without any I/O; `None` for certificates, which need no question.
+    /// Creates the client without I/O; `None` for certificate providers, which need no requests.
     ///
     /// # Errors
     /// This build lacks the driver, or a URL or an LDAP filter is malformed.
@@ -87,23 +87,25 @@ impl Driver {
         Self { client: Box::new(client), traits }
     }
 
-    /// The parts of a question that the source reads.
+    /// Describes which request fields the provider uses.
     pub fn traits(&self) -> Traits {
         self.traits
     }
 
-    /// Whether the source answers questions with an [`access`](Question::access). No other may get one.
+    /// Whether the provider handles [`access`](Question::access) requests. Others must not receive
+    /// them.
     pub fn decides_topics(&self) -> bool {
         self.client.decides_topics()
     }
 
-    /// Whether the question may be for this source. If not, its answer is [`Answer::NotMine`], even
-    /// while the server is down.
+    /// Whether the request may apply to this provider. If not, the result is [`Answer::NotMine`],
+    /// even while the server is down.
     pub fn concerns(&self, question: &Question) -> bool {
         self.client.concerns(question)
     }
 
-    /// Asks the source. The caller sets the time-out: dropping the future closes its connection.
+    /// Queries the provider. The caller sets the timeout: dropping the future closes the
+    /// connection.
     pub async fn ask(&self, question: &Question, now_unix_seconds: u64) -> Answer {
         if !self.concerns(question) {
             return Answer::NotMine;

@@ -1,4 +1,4 @@
-//! A user's entry: the columns of a row, the fields of a Redis hash, or a JSON object. Pure.
+//! Parses a provider's user entry: an SQL row, a Redis hash or a JSON object. Pure.
 
 use broker_config::SaltEncoding;
 use broker_logins::{Answer, Identity, Refusal};
@@ -8,22 +8,23 @@ use serde_json::{Map, Value};
 
 use broker_remote::failure::{Failure, Result};
 
-/// Most rows, set members or directory entries in one reply.
+/// Maximum rows, set members or directory entries per reply.
 pub(crate) const ITEMS_MAX: usize = 4_096;
-/// Most topics of one user for one access.
+/// Maximum topics per user and access type.
 pub(crate) const TOPICS_MAX: usize = 1_000_000;
 
-/// The bits of an access in mosquitto-go-auth.
+/// The access bits of mosquitto-go-auth.
 pub(crate) const READ: u8 = 1;
 pub(crate) const WRITE: u8 = 2;
 pub(crate) const SUBSCRIBE: u8 = 4;
 
-/// Fields by name. Unknown ones are ignored, and a known one with a wrong value is a failure.
+/// Fields by name. Unknown fields are ignored; an invalid value in a known field is an error.
 #[derive(Default, PartialEq)]
 pub(crate) struct Entry(pub(crate) Map<String, Value>);
 
 impl Entry {
-    /// The fields that have a meaning, beside the [restrictions](crate::restrictions::NAMES). The hash comes first.
+    /// The recognised fields, apart from the [restrictions](crate::restrictions::NAMES). The hash
+    /// comes first.
     pub(crate) const FIELDS: [&str; 10] = [
         "password_hash",
         "password",
@@ -60,11 +61,11 @@ impl Entry {
             Some(text) => Some(text.split(',').map(|name| name.trim().to_owned()).collect()),
             None => names(value),
         };
-        Ok(self.field("groups", "an array, or names with commas", read)?.unwrap_or_default())
+        Ok(self.field("groups", "an array or comma-separated names", read)?.unwrap_or_default())
     }
 
     pub(crate) fn quotas(&self) -> Result<Quotas> {
-        let expected = "an integer that is not negative";
+        let expected = "a non-negative integer";
         let small = |value| u32::try_from(number(value)?).ok();
         Ok(Quotas {
             connections: self.field("max_connections", expected, small)?,
@@ -82,7 +83,7 @@ impl Entry {
         Ok(identity)
     }
 
-    /// The answer of a source that stores password hashes.
+    /// Builds the response for a provider that stores password hashes.
     pub(crate) fn answer(&self, username: &str, salt: SaltEncoding) -> Result<Answer> {
         if self.is_disabled()? {
             return Ok(Answer::Refused(Refusal::Disabled));
@@ -131,12 +132,12 @@ pub(crate) fn grants(topic: &str, access: u8) -> Vec<Grant> {
     grants.collect()
 }
 
-/// As [`grants`], where the plugin replaces neither `%u` nor `%c`. A topic with them gives nothing.
+/// Like [`grants`], where the plugin does not expand `%u` or `%c`. Such topics grant nothing.
 pub(crate) fn plain_grants(topic: &str, access: u8) -> Vec<Grant> {
     grants(topic, if has_placeholder(topic) { 0 } else { access })
 }
 
-/// Fails if a reply has too many items. A part of them could lack a group that denies.
+/// Fails if a reply has too many items. Truncating it could drop a group with deny rules.
 pub(crate) fn check_count(count: usize, max: usize) -> Result<()> {
     if count > max {
         return Err(Failure::User(format!("the reply has more than {max} items for one user")));
@@ -144,7 +145,7 @@ pub(crate) fn check_count(count: usize, max: usize) -> Result<()> {
     Ok(())
 }
 
-/// Stands for a value that no field accepts. It does harm only in a field that is read.
+/// A sentinel that is invalid for every field. It causes an error only if the field is read.
 pub(crate) fn unreadable() -> Value {
     Value::Object(Map::new())
 }
@@ -168,13 +169,13 @@ pub(crate) fn names(value: &Value) -> Option<Vec<String>> {
     items.iter().filter(|item| !item.is_null()).map(name).collect()
 }
 
-/// A number that is not negative, without its fraction.
+/// Parses a non-negative number, truncating any fraction.
 pub(crate) fn number(value: &Value) -> Option<u64> {
     let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())?;
     (number >= 0.0 && number.is_finite()).then_some(number as u64)
 }
 
-/// A truth value, or a count that is true above 0.
+/// Parses a boolean, or a count that is true above 0.
 pub(crate) fn flag(value: &Value) -> Option<bool> {
     match value.as_str().map(|text| text.trim().to_ascii_lowercase()).as_deref() {
         Some("true" | "t" | "yes" | "y") => Some(true),
@@ -183,7 +184,7 @@ pub(crate) fn flag(value: &Value) -> Option<bool> {
     }
 }
 
-/// The end of the year 9999. A larger number counts milliseconds, and would never expire.
+/// The end of the year 9999. A larger value is in milliseconds, and would never expire.
 pub(crate) const UNIX_SECONDS_MAX: i64 = 253_402_300_799;
 
 pub(crate) fn time(value: &Value) -> Option<u64> {

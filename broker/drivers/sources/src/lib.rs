@@ -1,8 +1,8 @@
-//! Clients of the servers that know identities.
+//! Drivers for external identity providers.
 //!
-//! A [`Driver`] puts one question to one source. The order of the sources, the cache and the circuit
-//! breaker belong to `broker-logins`. A new kind of source implements `Ask`, and `Protocol` if it
-//! keeps connections.
+//! A [`Driver`] sends one request to one provider. Provider order, caching and the circuit breaker
+//! are in `broker-logins`. A new provider type implements `Ask`, and `Protocol` if it pools
+//! connections.
 
 // A build without some drivers leaves parts of the shared code unused.
 #![cfg_attr(
@@ -10,7 +10,7 @@
     allow(dead_code, unused_variables)
 )]
 
-/// Gives the value in a build with the Cargo feature, and a failure in other builds.
+/// Evaluates to the value if the Cargo feature is enabled, and to an error otherwise.
 macro_rules! if_built {
     ($feature:literal, $value:expr) => {{
         #[cfg(feature = $feature)]

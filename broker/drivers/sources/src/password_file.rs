@@ -1,4 +1,4 @@
-//! The source `file`: a password file of mosquitto-go-auth.
+//! The `file` identity provider, which reads a mosquitto-go-auth password file.
 
 use std::collections::HashMap;
 use std::time::SystemTime;
@@ -22,7 +22,7 @@ pub(crate) struct PasswordFile {
 
 #[derive(Default)]
 struct Loaded {
-    /// The file's time and length when it was read.
+    /// The file's modification time and size when it was read.
     version: Option<(SystemTime, u64)>,
     hashes: HashMap<String, String>,
 }

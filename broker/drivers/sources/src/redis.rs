@@ -1,4 +1,4 @@
-//! The source `redis`.
+//! The Redis identity provider.
 
 use std::collections::BTreeMap;
 use std::sync::Once;
@@ -38,7 +38,7 @@ impl Redis {
     fn decode<T: FromRedisValue>(&self, reply: redis::RedisResult<redis::Value>) -> Result<T> {
         let reply = reply.map_err(|error| {
             let failure = match error.code() {
-                // The user name chooses the key.
+                // The key depends on the username.
                 Some("WRONGTYPE" | "NOPERM") => Failure::User(error.to_string()),
                 _ => error.into(),
             };
@@ -46,7 +46,7 @@ impl Redis {
         })?;
         // The library's message would show the reply.
         T::from_redis_value(reply)
-            .map_err(|_| Failure::User("the reply of Redis has an unexpected type".into()))
+            .map_err(|_| Failure::User("the Redis reply has an unexpected type".into()))
     }
 
     async fn entry(&self, key: &str) -> Result<Entry> {

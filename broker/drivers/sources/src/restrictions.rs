@@ -1,4 +1,4 @@
-//! The fields that restrict a login. Every provider enforces them, or refuses the login. Pure.
+//! Login restrictions, such as ACLs and expiry. Providers enforce them or refuse the login. Pure.
 
 use broker_logins::{Answer, Identity, Refusal};
 use broker_policy::login_acl::{self, InvalidAcl};
@@ -26,7 +26,7 @@ pub(crate) const NAMES: [&str; 14] = [
     "disconnectAfterInSeconds",
 ];
 
-/// The restriction that a field names. Serializers turn `expire_at` into `expireAt` or `ExpireAt`.
+/// Maps a field name to a restriction. Serialisers turn `expire_at` into `expireAt` or `ExpireAt`.
 pub(crate) fn named(field: &str) -> Option<&'static str> {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
         name.bytes().filter(|byte| !b"_-".contains(byte)).map(|byte| byte.to_ascii_lowercase())
@@ -114,7 +114,7 @@ fn acl(value: &Value) -> Result<Vec<login_acl::LoginRule>, InvalidAcl> {
     }
 }
 
-/// Adds the restrictions of a second answer about the same login. The lower limit wins.
+/// Merges the restrictions of a second response for the same login. The lower limit wins.
 pub(crate) fn narrow(identity: &mut Identity, other: Identity) -> Result<()> {
     fn lower<T: Ord>(limit: &mut Option<T>, other: Option<T>) {
         *limit = limit.take().into_iter().chain(other).min();

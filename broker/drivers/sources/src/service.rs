@@ -1,4 +1,4 @@
-//! The source `http`: a web service checks the password, and may decide about topics.
+//! The HTTP identity provider: a web service checks passwords and optionally authorises topics.
 
 use std::collections::BTreeMap;
 
@@ -60,12 +60,12 @@ impl Service {
         })
     }
 
-    /// Asks the URL for logins.
+    /// Calls the login URL.
     pub(crate) async fn log_in(&self, user: Subject<'_>, fields: Fields<'_>) -> Result<Answer> {
         self.post(&self.login, user, fields).await
     }
 
-    /// Asks whether the user is a superuser. The topics of any other are asked about one by one.
+    /// Runs the superuser check. Other users are authorised per topic.
     pub(crate) async fn add_rights(
         &self,
         user: Subject<'_>,
@@ -82,7 +82,7 @@ impl Service {
         Ok(())
     }
 
-    /// Answers a question about a topic; `None` for any other question.
+    /// Handles a topic authorisation request; `None` for any other request.
     pub(crate) async fn check(
         &self,
         user: Subject<'_>,
@@ -115,7 +115,7 @@ impl Service {
         }
         let mut request = self.request(fields).await?;
         if let Some(token) = user.token {
-            // A client must not be able to make the source fail.
+            // A client must not be able to cause a provider failure.
             let Ok(value) = format!("Bearer {token}").parse() else { return Ok(Answer::NotMine) };
             request.headers_mut().insert(AUTHORIZATION, value);
         }
@@ -189,7 +189,7 @@ fn read(form: HttpResponse, status: StatusCode, body: &[u8], username: &str) -> 
         HttpResponse::Status => body.trim_ascii() != b"deny",
         HttpResponse::Text => body == b"ok",
         HttpResponse::Json => {
-            // Services in Go write "Ok", and may leave it out when it is false.
+            // Go services write "Ok", and may omit it when false.
             let fields: BTreeMap<String, Value> =
                 serde_json::from_slice(body).map_err(|_| lacks("\"ok\""))?;
             fields.iter().any(|(name, value)| name.eq_ignore_ascii_case("ok") && *value == true)

@@ -1,5 +1,5 @@
-//! An event's way through all extensions, in their order. It begins on the caller's thread, and moves to
-//! the threads `extension` at the first call that can't end at once.
+//! Runs an event through the chain of extensions. It starts on the caller's thread, and moves to
+//! the `extension` threads at the first call that cannot finish immediately.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use broker_extension::{Ending, Event, Hook, Step};
 use super::extension::{Begun, Extension, Lease, Outcome, SLICE_FUEL};
 use super::platform::Platform;
 
-/// The work of a call beside its fuel, in steps. A call that leaves the thread costs more.
+/// The overhead of a call in steps, excluding fuel. Moving to another thread costs more.
 const CALL_STEPS: u64 = 200;
 const LEAVING_STEPS: u64 = 5_000;
 
-/// The extension that has ended an event's way, and how. `None`: it has passed them all.
+/// The extension that stopped the chain, and its outcome. `None`: all passed the event.
 pub type Conclusion = Option<(Arc<Extension>, Outcome)>;
 
 /// Extensions, by order and name.
@@ -22,7 +22,7 @@ pub(super) struct Chain {
     pub(super) platform: Arc<Platform>,
 }
 
-/// The rest of an event's way.
+/// The unfinished part of a chain run.
 pub(super) struct Job {
     chain: Chain,
     event: Box<Event>,
@@ -30,12 +30,12 @@ pub(super) struct Job {
     begun: Option<Begun>,
 }
 
-/// One thread's use of a chain. It keeps an instance of each extension, so a short call takes no lock.
+/// Runs a chain on one thread. It caches an instance per extension, so short calls take no lock.
 pub(super) struct Runner {
     pub(super) chain: Chain,
     pub(super) event: Box<Event>,
     leases: Vec<Option<Lease>>,
-    /// Tells its counters from those of other threads.
+    /// This thread's index in the striped counters.
     stripe: usize,
 }
 
@@ -44,13 +44,13 @@ impl Chain {
         self.extensions.iter().any(|extension| extension.has(hook))
     }
 
-    /// The chain of the one with this name, or all of it.
+    /// Narrows the chain to the named extension, if any.
     pub(super) fn only(&self, name: Option<&str>) -> Self {
         let named = self.extensions.iter().filter(|it| name.is_none_or(|name| it.name() == name));
         Self { extensions: named.cloned().collect(), platform: Arc::clone(&self.platform) }
     }
 
-    /// Takes the event the whole way, from any thread. A call goes on if the future is dropped.
+    /// Runs the whole chain from any thread. Dropping the future does not cancel a call.
     pub(super) async fn ask(self, event: Box<Event>) -> (Box<Event>, Conclusion) {
         let (threads, hook) = (self.platform.threads.clone(), event.hook());
         let first = self.extensions.first().cloned();
@@ -60,7 +60,7 @@ impl Chain {
 }
 
 impl Job {
-    /// Runs on the threads `extension`.
+    /// Runs on the `extension` threads.
     pub(super) async fn finish(self) -> (Box<Event>, Conclusion) {
         let Self { chain, mut event, at, mut begun } = self;
         for extension in &chain.extensions[at..] {
@@ -81,16 +81,16 @@ impl Runner {
         Self { chain, event: Event::new(Hook::Publish), leases, stripe }
     }
 
-    /// Gives its instances back.
+    /// Returns the cached instances to their pools.
     pub(super) fn release(&mut self) {
         self.leases.fill_with(|| None);
     }
 
-    /// Takes its event as far as short calls go, and adds their work to `steps`. While it `is_pressed` it
-    /// runs none.
+    /// Runs short calls inline, and adds their work to `steps`. Runs none if the validation budget
+    /// is spent (`is_pressed`).
     ///
     /// # Errors
-    /// The rest of the way, which has the event.
+    /// The unfinished job, which owns the event.
     #[inline]
     pub(super) fn begin(
         &mut self,

@@ -1,4 +1,4 @@
-//! The hooks that no client calls: the timer, and the events from the extension's queue.
+//! Background tasks that call an extension's timer and event hooks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 use super::extension::{Extension, Outcome};
 
 const TIMER_SECONDS_DEFAULT: u32 = 60;
-/// The events that are read at a time, and their bytes.
+/// Maximum events and bytes per read.
 const BATCH: (usize, usize) = (256, 1 << 20);
-/// The wait for the queue, or for an extension that is unavailable.
+/// The retry interval while the queue or the extension is unavailable.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Starts the chores of a version. They end when the set is dropped.
+/// Starts a version's background tasks. Dropping the set stops them.
 pub(super) fn start(extension: &Arc<Extension>) -> JoinSet<()> {
     let (mut tasks, threads) = (JoinSet::new(), &extension.platform.threads);
     if extension.has(Hook::Timer) {
@@ -27,7 +27,7 @@ pub(super) fn start(extension: &Arc<Extension>) -> JoinSet<()> {
         let read = async move {
             loop {
                 extension.platform.site.gate.clone().wait_for(true).await;
-                // The queue may not be declared yet, or this broker is cut off.
+                // The queue may not be declared yet, or this broker may be partitioned.
                 let _ = read_events(&extension).await;
                 sleep(RETRY_PAUSE).await;
             }
@@ -50,7 +50,7 @@ async fn tick(extension: Arc<Extension>) {
     }
 }
 
-/// An event waits while the extension is unavailable. One that it fails on is counted and gone.
+/// Events wait while the extension is unavailable. A failed event is counted and dropped.
 async fn read_events(extension: &Arc<Extension>) -> Result<(), FeedError> {
     let member = extension.platform.site.feeds.join(&extension.source()).await?;
     let mut event = Event::new(Hook::Event);
@@ -66,7 +66,7 @@ async fn read_events(extension: &Arc<Extension>) -> Result<(), FeedError> {
                 sleep(RETRY_PAUSE).await;
             }
             member.acknowledge(&[number]);
-            // Short calls never wait by themselves.
+            // Short calls never yield on their own.
             tokio::task::yield_now().await;
         }
     }

@@ -1,4 +1,4 @@
-//! One version of an extension on this broker: its instances, and one call from its start to its end.
+//! One loaded version of an extension: its instance pool and the execution of calls.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
@@ -22,46 +22,45 @@ use super::ruling::message_of;
 use super::web::Web;
 use crate::queues::loop_guard;
 
-/// The fuel between two turns of other calls, and what a call gets on a worker. That takes a tenth of a
-/// millisecond.
+/// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.
 pub(super) const SLICE_FUEL: u64 = 100_000;
-/// The calls that wait for an instance. Further ones are left out.
+/// Maximum calls waiting for an instance. Further calls are skipped.
 const WAITING_MAX: usize = 100_000;
-/// Begins the name of an extension's queue, and of its source of identity.
+/// The name prefix of an extension's queue and identity provider.
 pub(super) const PREFIX: &str = "extension/";
 
-/// What has become of a call.
+/// The outcome of a hook call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The hook has answered.
+    /// The hook returned a result.
     Answered(Answer),
-    /// It has failed on this very event.
+    /// The hook failed on this particular event.
     Failed,
-    /// It is paused, not loaded, out of time or cut off. Another attempt may succeed.
+    /// The extension is paused, not loaded, timed out or partitioned. A retry may succeed.
     Unavailable,
 }
 
 pub struct Extension {
     pub(super) setup: Arc<Setup>,
     pub(super) hooks: Hooks,
-    /// The module and its SHA-256. `None`: it stands in for one that does not load.
+    /// The module and its SHA-256. `None` in a placeholder for a module that failed to load.
     pub(super) program: Option<(Arc<dyn Program>, String)>,
     pub(super) platform: Arc<Platform>,
-    /// One for each instance that there may be.
+    /// One permit per allowed instance.
     slots: Arc<Semaphore>,
     waiting: Semaphore,
     idle: Mutex<Vec<Guest>>,
     web: Web,
 }
 
-/// An instance in use. It goes back when it is dropped, unless it is of no more use.
+/// A borrowed instance. Dropping it returns it to the pool, unless it is unusable.
 pub(super) struct Lease {
     guest: Option<Guest>,
     extension: Arc<Extension>,
     _slot: OwnedSemaphorePermit,
 }
 
-/// A call that is admitted, and how far it has come.
+/// An admitted call and its progress.
 pub(super) struct Begun {
     pub(super) at: Instant,
     pub(super) running: Option<(Lease, Step)>,
@@ -83,8 +82,8 @@ impl Lease {
             .map(|it| catch_unwind(AssertUnwindSafe(|| it.advance(event, fuel))))
         {
             Some(Ok(step)) => return step,
-            Some(Err(panic)) => format!("the interpreter has panicked: {}", panic_message(&*panic)),
-            None => "it has no instance".to_owned(),
+            Some(Err(panic)) => format!("the interpreter panicked: {}", panic_message(&*panic)),
+            None => "no instance is available".to_owned(),
         };
         if let Some(guest) = self.guest.take() {
             guest.abandon(event);
@@ -125,7 +124,7 @@ impl Extension {
         &self.setup.spec.name
     }
 
-    /// Its name as a source of identity.
+    /// The extension's name as an identity provider.
     pub fn source(&self) -> String {
         format!("{PREFIX}{}", self.name())
     }
@@ -146,8 +145,8 @@ impl Extension {
         let is_own = event.author.as_deref() == Some(self.name());
         if is_own {
             self.setup.hint(
-                "it publishes to its own topics. Those messages skip its hook publish, which would \
-                 feed itself: narrow its topics",
+                "the extension publishes to its own topics. These messages skip its publish hook \
+                 to avoid a loop: narrow its topics",
             );
         }
         !is_own
@@ -166,14 +165,14 @@ impl Extension {
         (!is_paused).then(|| Begun { at: Instant::now(), running: None })
     }
 
-    /// An instance that has started, if one is free and nobody waits for it.
+    /// Borrows a running instance, if one is idle and no other call is waiting.
     pub(super) fn try_lease(self: &Arc<Self>) -> Option<Lease> {
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok()?;
         let guest = Some(lock(&self.idle).pop()?);
         Some(Lease { guest, extension: Arc::clone(self), _slot: slot })
     }
 
-    /// Waits for a place among the instances, within the time limit. The lease may be empty.
+    /// Waits for an instance permit within the time limit. The lease may have no instance yet.
     async fn lease(self: &Arc<Self>) -> Option<Lease> {
         let _place = self.waiting.try_acquire().ok()?;
         let slot =
@@ -192,7 +191,7 @@ impl Extension {
 
     /// Starts the first instance.
     pub(super) async fn start(self: Arc<Self>) -> Result<Arc<Self>, String> {
-        let mut lease = self.lease().await.ok_or("it has no instance")?;
+        let mut lease = self.lease().await.ok_or("no instance is available")?;
         let started = timeout(self.timeout(), self.fill(&mut lease)).await;
         let Err(why) = started.unwrap_or_else(|_| Err(self.late(Hook::Start))) else {
             return Ok(self);
@@ -207,7 +206,7 @@ impl Extension {
         Duration::from_millis(self.setup.spec.limits.timeout_ms.into())
     }
 
-    /// Runs a call to its end. Other calls have their turns in between.
+    /// Runs a call to completion, yielding between time slices.
     async fn drive(&self, lease: &mut Lease, event: &mut Box<Event>, mut step: Step) -> Ending {
         loop {
             let fuel = match step {
@@ -229,7 +228,7 @@ impl Extension {
         }
     }
 
-    /// Makes a call or finishes it, and does what it has asked for. It runs on the threads `extension`.
+    /// Runs or resumes a call on the `extension` threads, then performs its requested actions.
     pub(super) async fn call(
         self: &Arc<Self>,
         event: &mut Box<Event>,
@@ -242,11 +241,11 @@ impl Extension {
             (running, at) = (self.lease().await.map(|it| (it, Step::Needs(0))), Instant::now());
         }
         let Some((mut lease, step)) = running else {
-            // Other calls are to blame, so this one leads to no pause.
+            // Contention is not this call's fault, so it does not count towards a pause.
             self.setup.journal.skip();
             self.setup.hint(
-                "calls are left out, because no instance is free in time: make it quicker, or raise \
-                 its concurrency",
+                "calls are skipped because no instance is free in time: make the extension faster, \
+                 or raise its concurrency",
             );
             return Outcome::Unavailable;
         };
@@ -256,7 +255,7 @@ impl Extension {
         };
         let ending =
             timeout(self.timeout(), run).await.unwrap_or_else(|_| Err(self.late(event.hook())));
-        // Its messages may have to pass other extensions, so it keeps no instance while it waits for them.
+        // Release the instance before waiting, as its messages may pass through other extensions.
         let fuel = lease.fuel();
         drop(lease);
         let (answer, is_transient) = match ending {
@@ -283,11 +282,12 @@ impl Extension {
     fn late(&self, hook: Hook) -> Sensitive {
         let millis = self.setup.spec.limits.timeout_ms;
         format!(
-            "{hook} failed: it did not end within {millis} ms: make it quicker, or raise its time limit"
-        ).into()
+            "{hook} failed: timed out after {millis} ms: make it faster, or raise its time limit"
+        )
+        .into()
     }
 
-    /// Counts a call that began at this time and took this fuel.
+    /// Records a call's duration and fuel use.
     #[inline]
     pub(super) fn count(
         &self,
@@ -310,7 +310,7 @@ impl Extension {
         }
     }
 
-    /// Whether the next extension has its turn after this outcome.
+    /// Whether the chain continues after this outcome.
     #[inline]
     pub(super) fn lets_pass(&self, outcome: &Outcome) -> bool {
         match outcome {

@@ -1,4 +1,4 @@
-//! The files of extensions: their secrets, and the modules of a stand-alone broker. IO.
+//! Reads extension secrets, and the module files of a stand-alone broker. IO.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -12,33 +12,33 @@ use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, rehearse}
 /// The largest secret. Kubernetes has the same limit.
 const SECRET_BYTES_MAX: usize = 1 << 20;
 
-/// The start of a file: one byte more than `max` if it is too long.
+/// Reads up to `max + 1` bytes, so that the caller can detect an oversized file.
 pub fn bytes_of(path: &Path, max: usize) -> Result<Vec<u8>, String> {
     let read = || {
         // Opening a pipe would wait for its writer.
         if !path.metadata()?.is_file() {
-            return Err(io::Error::other("it is not a plain file"));
+            return Err(io::Error::other("not a regular file"));
         }
         let mut bytes = Vec::new();
         File::open(path)?.take(max as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
     };
-    read().map_err(|error| format!("{} can't be read: {error}", path.display()))
+    read().map_err(|error| format!("{} cannot be read: {error}", path.display()))
 }
 
 /// The content of the secrets.
 pub(super) fn secrets(spec: &ExtensionSpec) -> Result<BTreeMap<String, Vec<u8>>, String> {
     let secret = |(name, path): (&String, &std::path::PathBuf)| {
-        let bytes = bytes_of(path, SECRET_BYTES_MAX)
-            .map_err(|why| format!("its secret {name:?}: {why}"))?;
+        let bytes =
+            bytes_of(path, SECRET_BYTES_MAX).map_err(|why| format!("secret {name:?}: {why}"))?;
         if bytes.len() > SECRET_BYTES_MAX {
-            return Err(format!("its secret {name:?} is longer than 1 MiB"));
+            return Err(format!("secret {name:?} is larger than 1 MiB"));
         }
         Ok((name.clone(), bytes))
     };
     spec.secrets.iter().map(secret).collect()
 }
 
-/// Reads the module of each table, and tries whether it starts.
+/// Reads each configured module, and checks that it starts.
 pub fn read(tables: &mut [(ExtensionSpec, Option<ModuleFile>)]) -> Result<(), EntryError> {
     for (spec, module) in tables {
         *module = Some(read_one(spec).map_err(|mistake| mistake.of("extension", &spec.name))?);
@@ -49,7 +49,7 @@ pub fn read(tables: &mut [(ExtensionSpec, Option<ModuleFile>)]) -> Result<(), En
 fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, Mistake> {
     let in_file = |why| Mistake::new("file", why);
     let path =
-        spec.file.as_ref().ok_or_else(|| in_file("name the module's .wasm file".to_owned()))?;
+        spec.file.as_ref().ok_or_else(|| in_file("specify the module's .wasm file".to_owned()))?;
     let bytes = bytes_of(path, MODULE_BYTES_MAX).map_err(in_file)?;
     let named = |why| in_file(format!("{}: {why}", path.display()));
     ModuleFacts::check_size(bytes.len()).map_err(named)?;

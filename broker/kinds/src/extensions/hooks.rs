@@ -1,4 +1,4 @@
-//! The extensions as the engine and the feeds know them: questions become events.
+//! Implements the hook interfaces of the engine and the feeds by calling extensions.
 
 use std::fmt;
 use std::sync::mpsc::sync_channel;
@@ -17,10 +17,10 @@ use super::chain::{Chain, Runner};
 use super::extension::{Outcome, PREFIX};
 use super::ruling::{refusal, ruling};
 
-/// The wait before a delivery is shown again to an extension that was unavailable.
+/// The delay before a delivery is retried on an unavailable extension.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Where a worker gets the rulings that were left open.
+/// The channel that returns deferred hook results to a worker.
 type Rulings = mpsc::Sender<(Ticket, Ruling)>;
 
 struct WorkerHooks {
@@ -35,7 +35,7 @@ impl Loaded {
         Some(Box::new(WorkerHooks { runner, rulings: rulings.clone() }))
     }
 
-    /// Whether any extension has the hook, or the one with this name.
+    /// Whether any extension, or the one selected by `only`, implements the hook.
     pub fn has(&self, hook: Hook, only: Option<&str>) -> bool {
         let mut all = self.chain.iter().flat_map(|chain| chain.extensions.iter());
         all.any(|it| it.has(hook) && only.is_none_or(|name| it.name() == name))
@@ -132,7 +132,7 @@ impl Hooks for WorkerHooks {
             describe(chain, event, link, memory);
         }
         let mut steps = event.bytes() as u64 / 8;
-        // The engine shows such a message again as soon as it hears that it was not looked at.
+        // The engine retries such a delivery as soon as it gets the result, so delay that.
         let is_paced =
             matches!(question.subject, Subject::Deliver(it) if it.qos != QoS::AtMostOnce);
         let rest = match self.runner.begin(question.is_pressed, &mut steps) {
@@ -177,7 +177,7 @@ impl Chain {
     }
 }
 
-/// Has the schemas and then the extensions decide, on a thread that may wait.
+/// Builds a validator that runs schemas and then extensions, for threads that may block.
 pub(super) fn judge(mut schemas: Option<Judge>, chain: Chain) -> Judge {
     let mut runner = Runner::new(chain, 0);
     Box::new(move |arrival, stamp| {
@@ -193,7 +193,7 @@ pub(super) fn judge(mut schemas: Option<Judge>, chain: Chain) -> Judge {
             let author = stamp.feed.as_deref().and_then(|feed| feed.strip_prefix(PREFIX));
             (event.hops, event.author) = (stamp.hops, author.map(str::to_owned));
             let begun = runner.begin(false, &mut 0);
-            // Any number of threads may be here, and each may wait for an instance that another one has.
+            // Any number of threads run this, so cached instances could make them block each other.
             runner.release();
             let (job, now) = match begun {
                 Ok(conclusion) => return ruling(&runner.event, conclusion, arrival.now),

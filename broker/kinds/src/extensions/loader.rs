@@ -1,4 +1,4 @@
-//! From the records of extensions to what runs. A version takes over only when it has started.
+//! Loads extensions from their records. A new version becomes active only once it has started.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::extension::Extension;
 use super::platform::{Platform, instances};
 use super::{InForce, Site, chores, files};
 
-/// How often secrets are read again, and the first pause after a version has failed to load.
+/// The interval for rereading secrets, and the initial backoff after a load failure.
 const TICK: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -29,21 +29,22 @@ pub struct Loaded {
     serial: u64,
     /// Ordered by name.
     pub(super) entries: Vec<Entry>,
-    /// `None` while none is in force.
+    /// `None` while no extension is active.
     pub(super) chain: Option<Chain>,
 }
 
-/// One record, and what runs in its name.
+/// An extension record and its running version.
 #[derive(Clone)]
 pub(super) struct Entry {
     record: Arc<Record>,
     pub(super) name: String,
     /// The digest of the record's body.
     pub(super) version: String,
-    /// The serial of the policy that brought this version.
+    /// The serial of the policy that introduced this version.
     pub(super) since: u64,
     pub(super) journal: Arc<Journal>,
-    /// With a `problem`: an earlier version, one whose hooks all fail, or none while its files are awaited.
+    /// With a `problem`: the previous version, a failing placeholder, or none while files are
+    /// missing.
     pub(super) running: Option<Running>,
     pub(super) problem: Option<String>,
 }
@@ -56,15 +57,15 @@ pub(super) struct Running {
 
 /// Why a version does not run.
 enum Obstacle {
-    /// A file is not there. Kubernetes brings it a while after the record.
+    /// A file is missing. Kubernetes may mount it some time after the record arrives.
     Files(String),
     Module(String),
 }
 
-/// Follows the records.
+/// Keeps the loaded extensions in sync with their records.
 struct Loader {
     platform: Arc<Platform>,
-    /// The versions that have failed: how often, and when to try again.
+    /// The failure count and next retry time of each failed version.
     retries: BTreeMap<String, (u32, Instant)>,
 }
 
@@ -73,7 +74,7 @@ fn records_in(policy: &Policy) -> impl Iterator<Item = &Record> {
 }
 
 impl Loaded {
-    /// Whether the policy has the same records. It compares no bodies, so a worker may ask.
+    /// Whether the policy has the same records. Cheap enough for a worker: it compares no bodies.
     fn is_of(&self, policy: &Policy) -> bool {
         let known = self.entries.iter().map(|entry| Arc::as_ptr(&entry.record));
         records_in(policy).map(std::ptr::from_ref).eq(known)
@@ -106,8 +107,8 @@ impl InForce {
         }
         let platform = match Platform::start(site, self.disconnects.clone()) {
             Ok(platform) => Arc::new(platform),
-            // The end of this task ends the broker, which could not keep its promise.
-            Err(error) => return tracing::error!(%error, "the threads of extensions can't start"),
+            // Returning stops the broker, which could not enforce its extensions.
+            Err(error) => return tracing::error!(%error, "cannot start the extension threads"),
         };
         let mut loader = Loader { platform, retries: BTreeMap::new() };
         loop {
@@ -126,7 +127,7 @@ impl InForce {
 }
 
 impl Loader {
-    /// `None` if everything stays as it is.
+    /// `None` if nothing has changed.
     async fn next(&mut self, before: &Loaded, policy: &Arc<Policy>) -> Option<Loaded> {
         let mut entries = Vec::new();
         for record in records_in(policy) {
@@ -142,7 +143,7 @@ impl Loader {
                     since: policy.serial(),
                     journal: earlier.map(|it| Arc::clone(&it.journal)).unwrap_or_default(),
                     running: earlier.and_then(|it| it.running.clone()),
-                    problem: Some("it has not started yet".to_owned()),
+                    problem: Some("not started yet".to_owned()),
                 },
             };
             let is_new = earlier.is_none_or(|earlier| earlier.record != entry.record);
@@ -180,7 +181,7 @@ impl Loader {
         let (why, may_wait) = match self.start(entry, record.as_ref(), policy).await {
             Ok(None) => return,
             Ok(Some(extension)) => {
-                tracing::info!(extension = entry.name, "an extension runs on this broker");
+                tracing::info!(extension = entry.name, "extension started");
                 self.retries.remove(&entry.version);
                 Hook::ALL.iter().for_each(|hook| entry.journal.recover(*hook));
                 return (entry.running, entry.problem) = (Some(running(extension)), None);
@@ -192,12 +193,12 @@ impl Loader {
                 (why, false)
             }
         };
-        // A broker that serves goes on as it was. One that starts can't know what was in force.
+        // A serving broker keeps its state. A starting one cannot know what was active before.
         let site = &self.platform.site;
         let is_awaited = may_wait && site.config.cluster.is_some() && site.gate.is_open();
         let effect = match entry.extension().map(|it| it.program.is_some()) {
-            Some(true) => "the previous version stays in force",
-            None if is_awaited => "it is not in force yet",
+            Some(true) => "the previous version stays active",
+            None if is_awaited => "it is not active yet",
             _ => {
                 if is_new || entry.running.is_none() {
                     entry.running = Some(running(self.stand_in(entry, record)));
@@ -210,20 +211,19 @@ impl Loader {
             tracing::error!(
                 extension = entry.name,
                 error = why,
-                "an extension can't be loaded, so {effect}"
+                "cannot load an extension, so {effect}"
             );
         }
     }
 
-    /// `None`: this very version runs, with these secrets.
+    /// `None`: this version is already running with these secrets.
     async fn start(
         &self,
         entry: &Entry,
         record: Option<&ExtensionRecord>,
         policy: &Arc<Policy>,
     ) -> Result<Option<Arc<Extension>>, Obstacle> {
-        let unreadable =
-            || Obstacle::Module("this broker can't read the record: upgrade the broker".into());
+        let unreadable = || Obstacle::Module("cannot decode the record: upgrade the broker".into());
         let ExtensionRecord { spec, module } = record.ok_or_else(unreadable)?;
         let (threads, site, asked) = (&self.platform.threads, &self.platform.site, spec.clone());
         let lost = |error: tokio::task::JoinError| Obstacle::Module(error.to_string());
@@ -249,7 +249,7 @@ impl Loader {
         threads.spawn(extension.start()).await.map_err(lost)?.map(Some).map_err(Obstacle::Module)
     }
 
-    /// Fails at the record's hooks. If nobody can tell those, it refuses all messages.
+    /// A placeholder whose hooks all fail. If the record is unreadable, it rejects all messages.
     fn stand_in(&self, entry: &Entry, record: Option<ExtensionRecord>) -> Arc<Extension> {
         let (spec, hooks) = match record {
             Some(record) => (record.spec, record.module.known_hooks()),
@@ -274,7 +274,7 @@ impl Loader {
 }
 
 fn running(extension: Arc<Extension>) -> Running {
-    // The events of one that does not load wait in their queue, or go to another broker.
+    // If it failed to load, its events stay queued or go to another broker.
     let chores = extension.program.as_ref().map(|_| chores::start(&extension)).unwrap_or_default();
     Running { extension, _chores: Arc::new(chores) }
 }

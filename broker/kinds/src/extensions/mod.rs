@@ -1,8 +1,8 @@
-//! The extensions in force on this broker: their modules are loaded once, and all threads share them.
+//! The active extensions of this broker. Each module is loaded once and shared by all threads.
 //!
-//! A call begins on the thread that needs it. One that takes long or waits goes on on the threads
-//! `extension`, which exist only from the first extension on (ADR 19). A worker confirms a policy only
-//! when it has that policy's extensions.
+//! A call starts on the calling thread. A slow or blocking call moves to the `extension` threads,
+//! which start with the first extension (ADR 19). A worker confirms a policy only once it has that
+//! policy's extensions.
 
 mod chain;
 mod chores;
@@ -33,10 +33,10 @@ pub use loader::Loaded;
 pub use platform::Site;
 pub use ruling::refusal;
 
-/// Disconnections that wait for the admin API. Further calls wait for room.
+/// Maximum disconnect requests queued for the admin API. Further calls wait.
 const DISCONNECTS_MAX: usize = 64;
 
-/// An extension, a client that it disconnects, and what is dropped when that is done.
+/// The extension's name, the client ID to disconnect, and a sender dropped on completion.
 pub type Disconnection = (String, String, oneshot::Sender<()>);
 
 /// The loaded extensions. Cheap to clone. The default has none.
@@ -59,7 +59,7 @@ impl Default for InForce {
 }
 
 impl InForce {
-    /// Tells of each change.
+    /// Subscribes to changes.
     pub fn watch(&self) -> watch::Receiver<Arc<Loaded>> {
         self.loaded.subscribe()
     }
@@ -81,7 +81,7 @@ impl InForce {
         }
     }
 
-    /// Asks all extensions in their order, or `only` this one, on their own threads.
+    /// Calls all extensions in order, or `only` one, on the `extension` threads.
     pub async fn ask(&self, only: Option<&str>, event: Box<Event>) -> (Box<Event>, Conclusion) {
         match &self.current().chain {
             Some(chain) => chain.only(only).ask(event).await,
@@ -89,7 +89,7 @@ impl InForce {
         }
     }
 
-    /// Lets the extensions have their word after the schemas, about messages that no worker admits.
+    /// Adds the extensions after the schemas, for messages that do not enter through a worker.
     pub fn after(&self, schemas: Gates, meta: &MetaGroup) -> Gates {
         let (loaded, policies) = (self.watch(), meta.policy());
         Arc::new(move || {
@@ -109,5 +109,5 @@ impl InForce {
 
 #[cfg(not(feature = "extensions"))]
 fn compile(_: &[u8]) -> Result<Arc<dyn broker_extension::Program>, String> {
-    Err("this broker is built without extensions: build it with the feature extensions".into())
+    Err("this broker is built without extensions: rebuild it with the extensions feature".into())
 }

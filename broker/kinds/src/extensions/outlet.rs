@@ -1,4 +1,4 @@
-//! The way of extensions' messages into the cluster: one queue, in order, a batch at a time.
+//! Publishes extensions' messages to the cluster in order, in batches from one queue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use broker_redact::Sensitive;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// The calls whose messages wait, and their bytes. Further calls wait for room.
+/// The queue's limits in calls and bytes. Further calls wait.
 const PARCELS_MAX: usize = 1_024;
 const BYTES_MAX: usize = 8 << 20;
-/// The wait for a change of schemas or extensions.
+/// The retry interval while schemas or extensions are changing.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Why a message is not published.
@@ -50,7 +50,7 @@ impl Outlet {
         setup: &Arc<Setup>,
         publications: Vec<Publication>,
     ) -> Result<(), Unpublished> {
-        let ended = || Unpublished { why: "the broker stops".into(), is_transient: true };
+        let ended = || Unpublished { why: "the broker is stopping".into(), is_transient: true };
         let bytes: usize = publications.iter().map(|it| it.message.bytes()).sum();
         let is_awaited = publications.iter().any(|it| it.message.qos().as_u8() > 0);
         let room = Arc::clone(&self.room).acquire_many_owned(bytes.min(BYTES_MAX) as u32).await;
@@ -72,13 +72,13 @@ async fn run(feeds: Feeds, mut queue: mpsc::Receiver<Parcel>) {
                     Ok(Some(Accepted::Yes | Accepted::Marked(_))) => return None,
                     Ok(Some(Accepted::Refused(reason))) => (reason, false),
                     Ok(Some(Accepted::Full)) => {
-                        ("the queues or the retained messages are full".into(), true)
+                        ("the queues or the retained message store are full".into(), true)
                     }
                     Ok(_) => ("it is too large, or its topic is reserved".into(), false),
                     Err(error) => (error.to_string().into(), true),
                 };
                 let topic = publication.message.topic();
-                let why = why.at(format_args!("its message to {topic:?} is not published"));
+                let why = why.at(format_args!("cannot publish to {topic:?}"));
                 Some(Unpublished { why, is_transient })
             });
             if let Err(Err(unheard)) = done.send(refusals.last().map_or(Ok(()), Err)) {
@@ -91,7 +91,7 @@ async fn run(feeds: Feeds, mut queue: mpsc::Receiver<Parcel>) {
 async fn publish(feeds: &Feeds, all: &Arc<[Publication]>) -> Result<Vec<Accepted>, FeedError> {
     loop {
         let (feeds, all) = (feeds.clone(), Arc::clone(all));
-        // The gate may wait for other extensions.
+        // Validation may block on other extensions.
         let judging = spawn_blocking(move || feeds.publish(all.iter()));
         match judging.await.map_err(|_| FeedError::Unavailable)?.await {
             Err(FeedError::Compiling) => tokio::time::sleep(RETRY_PAUSE).await,

@@ -1,4 +1,4 @@
-//! What all extensions of a broker run on: their threads, and the world that their guests see.
+//! The runtime shared by all extensions: the thread pool and the host services for guests.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::Disconnection;
 use super::outlet::Outlet;
 use crate::STACK_BYTES;
 
-/// The threads for long calls: one for every two workers, so that those keep most of the cores.
+/// Maximum threads for slow calls. There is one per two workers, leaving workers most cores.
 const THREADS_MAX: usize = 8;
 
 /// The broker in which extensions run.
@@ -49,10 +49,10 @@ pub(super) struct Platform {
     pub(super) threads: Handle,
     pub(super) outlet: Outlet,
     pub(super) disconnects: mpsc::Sender<Disconnection>,
-    /// Trials take turns, since each has an instance and a thread of its own.
+    /// Serialises dry runs, because each needs its own instance and thread.
     pub(super) trials: Arc<Mutex<()>>,
     retained: Arc<RetainedStore>,
-    /// One moment by both clocks, in Unix nanoseconds.
+    /// The same moment on the monotonic clock and in Unix nanoseconds.
     origin: (Instant, u64),
 }
 
@@ -62,7 +62,7 @@ impl Platform {
         let runtime = Builder::new_multi_thread()
             .worker_threads((site.workers / 2).clamp(1, THREADS_MAX))
             .thread_name("extension")
-            // Their messages pass the schemas here.
+            // Schema validation of extension messages runs on these threads.
             .thread_stack_size(STACK_BYTES)
             .enable_all()
             .build()?;
@@ -74,7 +74,7 @@ impl Platform {
         Ok(Self { site, threads, outlet, disconnects, trials, retained, origin })
     }
 
-    /// What an extension's message must keep to.
+    /// The limits for messages that extensions publish.
     pub(super) fn limits(&self) -> DecodeLimits {
         let mqtt = &self.site.config.mqtt;
         DecodeLimits {
@@ -85,8 +85,8 @@ impl Platform {
     }
 }
 
-/// The instances of an extension. Each worker may keep one, so there is at least one more. Those must
-/// fit into half of the `budget`. There are further ones as long as all fit into a quarter.
+/// An extension's instance limit. The minimum is one per worker plus one, and must fit in half of
+/// `budget`. More are allowed while the total fits in a quarter.
 pub(super) fn instances(
     limits: &ExtensionLimits,
     workers: usize,
@@ -97,7 +97,7 @@ pub(super) fn instances(
         let (count, mib) = (workers + 1, limits.memory_bytes >> 20);
         return Err(format!(
             "{count} instances of {mib} MiB don't fit into half of the broker's memory: lower the \
-             extension's limit of memory, or give the broker more"
+             extension's memory limit, or give the broker more memory"
         ));
     }
     Ok((fit / 4).clamp(workers + 1, workers + limits.concurrency as usize))
@@ -129,11 +129,11 @@ impl Outside for Platform {
     fn log(&self, extension: &str, ExtensionLine { level, text, .. }: &ExtensionLine) {
         match level {
             ExtensionLevel::Debug => {
-                tracing::debug!(extension, text, "from the log of an extension")
+                tracing::debug!(extension, text, "extension log")
             }
-            ExtensionLevel::Info => tracing::info!(extension, text, "from the log of an extension"),
-            // The broker itself is well, whatever an extension says.
-            _ => tracing::warn!(extension, text, "from the log of an extension"),
+            ExtensionLevel::Info => tracing::info!(extension, text, "extension log"),
+            // An extension's error is not a broker error, so cap the level.
+            _ => tracing::warn!(extension, text, "extension log"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! From the end of an event's way to what the engine does. Pure.
+//! Converts the outcome of an extension chain to a hook result for the engine. Pure.
 
 use broker_core::codec::ReasonCode;
 use broker_core::gate::Remark;
@@ -24,7 +24,7 @@ pub(super) fn ruling(event: &Event, conclusion: Conclusion, now: Millis) -> Ruli
 fn changed(event: &Event, editor: &str, now: Millis) -> Ruling {
     let ruling = match event.hook().has_message() {
         true => message_of(event, now).map(|message| {
-            let text = format!("extension {editor} changes it; its topic is {}", message.topic());
+            let text = format!("modified by extension {editor}; the topic is {}", message.topic());
             Ruling::Message(Box::new((message, text)))
         }),
         false => event
@@ -36,10 +36,10 @@ fn changed(event: &Event, editor: &str, now: Millis) -> Ruling {
     })
 }
 
-/// What a client is told. The text of a failure is for the extension's owner alone.
+/// The rejection sent to the client. Failure details are shown only to the extension's owner.
 pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> Remark {
     let failure = match hook {
-        // MQTT 3 has a word for this one.
+        // MQTT 3 has an equivalent return code for this one.
         Hook::Connect | Hook::Authenticate => ReasonCode::ServerUnavailable,
         _ => ReasonCode::ImplementationSpecificError,
     };
@@ -49,7 +49,7 @@ pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> Remark {
             (code, reason.at(format_args!("extension {name}")))
         }
         Outcome::Answered(Answer::Discard) => {
-            (ReasonCode::Success, format!("extension {name} discards it").into())
+            (ReasonCode::Success, format!("discarded by extension {name}").into())
         }
         _ => (failure, format!("extension {name} has failed").into()),
     };

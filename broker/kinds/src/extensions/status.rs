@@ -1,4 +1,4 @@
-//! What this broker tells of its extensions.
+//! Reports the status of this broker's extensions.
 
 use broker_admin_api::{ExtensionTally, IntegrationKind, IntegrationState, IntegrationStatus};
 use broker_cluster::meta::MetaGroup;
@@ -10,13 +10,13 @@ use super::loader::Entry;
 use crate::queues::queue_status;
 
 impl InForce {
-    /// In the order in which they run. With `only`, it is that extension with its log.
+    /// Lists extensions in execution order. `only` selects one, and includes its log.
     pub(crate) fn status(&self, meta: &MetaGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
         let loaded = self.current();
         let is_asked = |entry: &&Entry| only.is_none_or(|name| entry.name == name);
         let mut entries: Vec<_> = loaded.entries.iter().filter(is_asked).collect();
         entries.sort_by_key(|it| it.running.as_ref().map(|it| it.extension.setup.spec.order));
-        // Below that level the replicated state publishes its wills and delayed messages unchecked.
+        // Below that feature level, replicated wills and delayed messages are not validated.
         let enforced =
             || meta.enforced_serial().filter(|_| meta.state().has_feature(Feature::Verdicts));
         entries.into_iter().map(|entry| status(entry, enforced(), only.is_some())).collect()
@@ -32,8 +32,7 @@ fn status(entry: &Entry, enforced: Option<u64>, with_log: bool) -> IntegrationSt
     };
     let last_error = entry.journal.last_error();
     let pause = last_error.as_ref().filter(|_| tally.is_paused);
-    let pause =
-        pause.map(|error| format!("it is paused, because it keeps failing: {}", error.message));
+    let pause = pause.map(|error| format!("paused after repeated failures: {}", error.message));
     let problem = entry.problem.clone().or(pause);
     let queue = extension.and_then(|it| {
         let feeds = &it.platform.site.feeds;

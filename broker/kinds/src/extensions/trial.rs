@@ -1,4 +1,4 @@
-//! Explains what the extensions do with a message, on instances of their own and without any effect.
+//! Dry runs of a message through the extensions, on isolated instances without side effects.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::extension::{Extension, Outcome};
 use super::ruling::message_of;
 
 impl InForce {
-    /// The name and the words of each extension that sees the message, and the message that goes on.
+    /// Returns each matching extension's name and result text, and the resulting message.
     pub async fn try_publish(
         &self,
         client_id: &str,
@@ -34,7 +34,7 @@ impl InForce {
             }
             let name = extension.name().to_owned();
             if !has_payload {
-                said.push((name, "it sees this topic: give a payload to try it".to_owned()));
+                said.push((name, "the topic matches: provide a payload to test it".to_owned()));
                 continue;
             }
             let tried = Arc::clone(extension);
@@ -55,7 +55,7 @@ impl InForce {
     }
 }
 
-/// Its store is empty, and it finds no retained message.
+/// Runs one extension with an empty store and no retained messages.
 fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
     let Some((program, _)) = &extension.program else {
         return ("it is not loaded, so its hook fails".into(), Outcome::Unavailable);
@@ -67,7 +67,7 @@ fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
     let (before, mut called) = (message_of(event, Default::default()), None);
     let mut fetch = |request: &broker_extension::Request| {
         called = Some(request.server.authority.clone());
-        Err("a trial sends no request".to_owned())
+        Err("a dry run sends no requests".to_owned())
     };
     let run = DryRun::of(&**program, setup, event, &mut fetch).map_err(Sensitive::from);
     let ending = run.and_then(|DryRun { ending, .. }| Ok((ending.answer?, ending.deeds)));
@@ -77,7 +77,7 @@ fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
     };
     let (answer, deeds) = match (called, ending) {
         (Some(server), _) => {
-            let words = format!("it asks {server}, which a trial leaves out");
+            let words = format!("it calls {server}, which a dry run skips");
             return (words, Outcome::Answered(Answer::Pass));
         }
         (None, Err(why)) => return (shown(&why), Outcome::Failed),
@@ -88,9 +88,9 @@ fn try_one(extension: &Extension, event: &mut Box<Event>) -> (String, Outcome) {
     let mut words = match &answer {
         Answer::Refuse(_, reason) => format!("it refuses the message: {}", shown(reason)),
         Answer::Discard => "it discards the message".to_owned(),
-        _ if after == before => "it lets the message pass".to_owned(),
+        _ if after == before => "it accepts the message".to_owned(),
         _ if before.is_some_and(|it| it.topic() == topic) => "it changes the message".to_owned(),
-        _ => format!("it moves the message to {topic}"),
+        _ => format!("it changes the topic to {topic}"),
     };
     for deed in deeds {
         words += &match deed {

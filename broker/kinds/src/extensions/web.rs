@@ -1,4 +1,4 @@
-//! Sends the HTTP requests of one extension, over a few connections to each of its servers.
+//! The HTTP client of one extension, with a small connection pool per server.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use broker_remote::{Failure, Pool, Protocol, connect};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
 
-/// The pools. The extension's list bounds the servers, and its instances bound the connections.
+/// Connection pools, bounded by the extension's server allowlist and instance count.
 #[derive(Default)]
 pub(super) struct Web(Mutex<HashMap<Server, Arc<Pool<Origin>>>>);
 
@@ -60,9 +60,9 @@ impl Protocol for Origin {
         headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("dunlin"));
         sender.ready().await?;
         let (head, body) = sender.send_request(request).await?.into_parts();
-        // The server has answered, so the request is not to be repeated.
+        // The server has responded, so the request must not be retried.
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|error| {
-            Failure::User(format!("the body is cut off, or longer than 1 MiB: {error}"))
+            Failure::User(format!("the body is truncated, or longer than 1 MiB: {error}"))
         })?;
         Ok(Response { status: head.status, headers: head.headers, body: body.to_bytes().into() })
     }

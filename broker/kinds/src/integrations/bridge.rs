@@ -1,4 +1,4 @@
-//! The thread of a bridge. `broker-bridge` does the work while this broker has the turn.
+//! A bridge's thread, which runs `broker-bridge` while this broker is the active member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ fn host_name() -> String {
     name.as_deref().unwrap_or("localhost").trim().to_owned()
 }
 
-/// Copies a bridge's reports to its health, for the last time when it is dropped.
+/// Copies a bridge's reports to its health status, including a final one on drop.
 struct Reporter<'a> {
     status: &'a Status,
     health: &'a Health,

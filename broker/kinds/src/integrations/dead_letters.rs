@@ -9,18 +9,18 @@ use broker_process::blocking::spawn_blocking;
 use super::plan::Key;
 use super::{Integrations, letter};
 
-/// The length of a list whose request gives no limit.
+/// The default list length.
 const LIST_DEFAULT: u64 = 100;
-/// Letters in a list, and in one step of a replay.
+/// Maximum dead letters per list or replay batch.
 const PAGE_MAX: u64 = 1_000;
-/// A request begins no further step after this time.
+/// A request starts no further batch after this time.
 const STEPS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a request for dead letters failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DeadLetterError {
     /// The rule or bridge does not exist.
-    #[error("no {kind} {name:?} has dead letters: name a rule or a bridge that is in force")]
+    #[error("no {kind} {name:?} has dead letters: specify an active rule or bridge")]
     Unknown {
         /// The requested kind.
         kind: &'static str,
@@ -32,7 +32,7 @@ pub enum DeadLetterError {
     Feed(#[from] FeedError),
 }
 
-/// What becomes of dead letters.
+/// The action to apply to dead letters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disposal {
     /// Queue them again.
@@ -52,7 +52,7 @@ impl Integrations {
         Ok(DeadLetterList { total, letters })
     }
 
-    /// The oldest messages that are kept aside.
+    /// Reads the oldest dead letters or flagged messages.
     pub(super) async fn oldest<T>(
         &self,
         key: &Key,
@@ -70,7 +70,7 @@ impl Integrations {
         Ok(letters)
     }
 
-    /// Takes at most the letters that exist now, so one that fails again is not replayed twice.
+    /// Processes only existing dead letters, so one that fails again is not replayed twice.
     pub async fn dispose(
         &self,
         request: &DeadLetterRequest,
@@ -80,7 +80,7 @@ impl Integrations {
         Ok(self.take(&key, request.limit.unwrap_or(total).min(total), disposal).await?)
     }
 
-    /// Takes so many of the oldest messages that are kept aside.
+    /// Replays or discards the given number of oldest messages.
     pub(super) async fn take(
         &self,
         key: &Key,
@@ -108,7 +108,7 @@ impl Integrations {
         Ok(DeadLettersTaken { taken, remaining })
     }
 
-    /// Queues the letters that fit, so that no waiting message is pushed out. Gives their numbers.
+    /// Requeues the dead letters that fit without evicting messages. Returns their numbers.
     async fn replay(&self, key: &Key, page: &[Queued]) -> Result<Vec<u64>, FeedError> {
         let mut queue =
             super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())

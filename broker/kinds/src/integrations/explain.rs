@@ -1,4 +1,4 @@
-//! What rules, bridges and streams would do with a client's message.
+//! Predicts how rules, bridges and streams would handle a client's message.
 
 use broker_admin_api::{IntegrationKind, WayIntegration, WayIntegrationOutcome as Outcome};
 use broker_core::feed::Stamp;
@@ -11,8 +11,8 @@ use super::plan::Key;
 use super::{Integrations, with_sql_message};
 
 impl Integrations {
-    /// The streams of the message's topic. A full one refuses a publisher that `can_be_told`, and no
-    /// other stream gets the message then.
+    /// Explains the matching streams. A full one rejects the publish if the publisher can be
+    /// notified (`can_be_told`), and then no other stream stores the message.
     pub fn explain_streams(
         &self,
         stamp: &Stamp,
@@ -24,8 +24,8 @@ impl Integrations {
         let one = |(name, takes): (String, bool)| {
             let (outcome, why) = match takes {
                 _ if state.is_disk_low() => (without_room, "the disk is nearly full"),
-                false => (without_room, "it has no room for the message"),
-                true => (Outcome::Stored, "it is kept for replay"),
+                false => (without_room, "the stream is full"),
+                true => (Outcome::Stored, "stored for replay"),
             };
             WayIntegration { kind: IntegrationKind::Stream, name, outcome, why: why.into() }
         };
@@ -34,7 +34,7 @@ impl Integrations {
         if refusing.is_empty() { others } else { refusing }
     }
 
-    /// Those whose feeds want the message, by kind and name. With `runs_sql` it may take long.
+    /// Explains the matching integrations, ordered by kind and name. May be slow with `runs_sql`.
     pub fn explain(&self, stamp: &Stamp, message: &Message, runs_sql: bool) -> Vec<WayIntegration> {
         let state = self.site.meta.state();
         let wanting = state.feeds().try_offer(stamp, message);
@@ -51,9 +51,9 @@ impl Integrations {
                 (false, _) => (Outcome::Dropped, "its queue is full".to_owned()),
                 (true, IntegrationKind::Rule) if runs_sql => self.run(record, stamp, message),
                 (true, IntegrationKind::Rule) => {
-                    (Outcome::Queued, "FROM matches; give a payload to try the rest".to_owned())
+                    (Outcome::Queued, "FROM matches; provide a payload to test the SQL".to_owned())
                 }
-                (true, _) => (Outcome::Queued, "it is queued for the other broker".to_owned()),
+                (true, _) => (Outcome::Queued, "queued for the remote broker".to_owned()),
             };
             Some(WayIntegration { kind, name: record.name.clone(), outcome, why })
         });
@@ -65,22 +65,22 @@ impl Integrations {
     fn run(&self, record: &Opaque, stamp: &Stamp, message: &Message) -> (Outcome, String) {
         let query = record.read().and_then(|RuleRecord(spec)| Query::parse(&spec.sql).ok());
         let unknown =
-            || (Outcome::Queued, "FROM matches, but this version can't run the SQL".to_owned());
+            || (Outcome::Queued, "FROM matches, but this version cannot run the SQL".to_owned());
         let Some(query) = query else { return unknown() };
         let now_ns = stamp.received_at.0.cast_signed().saturating_mul(1_000_000);
         let schemas = self.site.schemas.current();
         let mut named = query.schemas().into_iter().flatten();
         if let Some(name) = named.find(|name| schemas.get(name).is_none()) {
-            return (Outcome::Queued, format!("it waits, because there is no schema {name:?}"));
+            return (Outcome::Queued, format!("queued until schema {name:?} exists"));
         }
         let context = Context { rule: &record.name, now_ns, seed: 0, schemas: Some(&schemas) };
         let node = self.site.name_of(stamp.node);
         match with_sql_message(stamp, message, &node, |message| query.run(message, &context)) {
             None => unknown(),
             Some(Ok(rows)) => match rows.len() {
-                0 => (Outcome::NotMatched, "FROM matches, but the SQL gives no row".to_owned()),
-                1 => (Outcome::Matched, "the SQL gives a row, so the actions run".to_owned()),
-                n => (Outcome::Matched, format!("the SQL gives {n} rows, so the actions run")),
+                0 => (Outcome::NotMatched, "FROM matches, but the SQL returns no rows".to_owned()),
+                1 => (Outcome::Matched, "the SQL returns a row, so the actions run".to_owned()),
+                n => (Outcome::Matched, format!("the SQL returns {n} rows, so the actions run")),
             },
             Some(Err(error)) => (Outcome::Failed, format!("it becomes a dead letter: {error}")),
         }

@@ -1,4 +1,4 @@
-//! The messages that a schema has flagged. They are kept like dead letters.
+//! Lists and discards messages flagged by a schema, which are stored like dead letters.
 
 use broker_admin_api::{
     DeadLettersTaken, FlaggedList, FlaggedMessage, FlaggedRequest, IntegrationKind, Payload,
@@ -8,7 +8,7 @@ use broker_core::feed::{FeedError, Queued};
 use super::plan::Key;
 use super::{Disposal, Integrations};
 
-/// How much of a payload a list shows.
+/// Maximum payload bytes shown in a list.
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 impl Integrations {

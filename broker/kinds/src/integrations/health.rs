@@ -1,4 +1,4 @@
-//! What an integration's thread tells the status, the metrics and the log.
+//! An integration's health: its state, counters and errors for status, metrics and logs.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -10,7 +10,7 @@ use broker_bridge::Status;
 use super::plan::Key;
 use broker_process::sync::lock;
 
-/// The log repeats an integration's errors of one effect at most this often.
+/// The minimum interval between log lines for errors with the same effect.
 const LOG_INTERVAL_SECONDS: i64 = 10;
 
 /// The health of one version of an integration.
@@ -20,7 +20,7 @@ pub(super) struct Health {
     present: Mutex<Present>,
 }
 
-/// The part that outlives an edit.
+/// The health data that is preserved across versions.
 #[derive(Default)]
 struct History {
     counts: IntegrationCounts,
@@ -32,9 +32,9 @@ struct History {
 struct Present {
     state: IntegrationState,
     failure: Option<String>,
-    /// Whether the targets have been asked since the state began.
+    /// Whether the targets have been probed since the last state change.
     is_probed: bool,
-    /// Where a bridge reports.
+    /// The status that a bridge writes to.
     bridge: Arc<Status>,
     /// One for each [`Problem`] that is set, oldest first.
     problems: BTreeMap<u64, String>,
@@ -53,7 +53,7 @@ impl Health {
     }
 
     pub(super) fn fail(&self, reason: String) {
-        self.error(&reason, "an integration can't run");
+        self.error(&reason, "cannot run an integration");
         let mut present = lock(&self.present);
         (present.state, present.failure) = (IntegrationState::Failed, Some(reason));
     }
@@ -62,7 +62,7 @@ impl Health {
         lock(&self.present).is_probed = true;
     }
 
-    /// The place for the reports of a bridge's next run.
+    /// Creates the status for a bridge's next run.
     pub(super) fn new_bridge_status(&self) -> Arc<Status> {
         let status = Arc::default();
         lock(&self.present).bridge = Arc::clone(&status);
@@ -91,7 +91,7 @@ impl Health {
         }
     }
 
-    /// A place for the problem of one activity. The success of another one doesn't clear it.
+    /// Creates a problem slot for one activity. Another activity's success does not clear it.
     pub(super) const fn problem(&self) -> Problem<'_> {
         Problem { health: self, number: None }
     }
@@ -122,7 +122,7 @@ pub(super) struct Problem<'a> {
 impl Problem<'_> {
     pub(super) fn set(&mut self, reason: impl Display) {
         let reason = reason.to_string();
-        self.health.error(&reason, "a target takes no messages, so they wait");
+        self.health.error(&reason, "cannot deliver to a target; messages stay queued");
         let problems = &mut lock(&self.health.present).problems;
         let next = problems.last_key_value().map_or(0, |(last, _)| last + 1);
         problems.insert(*self.number.get_or_insert(next), reason);

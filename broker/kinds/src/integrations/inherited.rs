@@ -1,4 +1,4 @@
-//! Messages that waited for Mosquitto's bridges enter the queues of this broker's.
+//! Imports the queued messages of Mosquitto's bridges into this broker's bridge queues.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use super::plan::{Definition, Key, feed_of};
 const BATCH_MESSAGES: usize = 1_024;
 
 impl Integrations {
-    /// Creates the bridges' queues with these messages. Call it before the first file is in force, so
-    /// that no newer message gets ahead of them.
+    /// Creates the bridge queues with these messages. Call it before the configuration is first
+    /// applied, so that no newer message overtakes them.
     pub async fn inherit(
         &self,
         bridges: &[BridgeSpec],
@@ -46,14 +46,10 @@ impl Integrations {
                 let answers = feeds.publish(&batch).await?;
                 taken += answers.iter().filter(|answer| **answer == Accepted::Yes).count();
             }
-            tracing::info!(
-                bridge,
-                messages = taken,
-                "the queue of Mosquitto's bridge is taken over"
-            );
+            tracing::info!(bridge, messages = taken, "imported a Mosquitto bridge queue");
             if taken < messages.len() {
                 let messages = messages.len() - taken;
-                tracing::warn!(bridge, messages, "messages that don't fit the queue are left out");
+                tracing::warn!(bridge, messages, "skipped messages that exceed the queue limit");
             }
         }
         Ok(())

@@ -1,22 +1,22 @@
-//! Changed bridges of a file that wait for the end of their connection. Pure.
+//! Defers a bridge's configuration change until its current connection closes. Pure.
 
 use std::collections::BTreeMap;
 
 use broker_config::{BridgeSpec, Integrations};
 
-/// A bridge as it runs, and the number of its connection.
+/// A bridge's running configuration and connection number.
 pub(super) type Connected<'a> = (&'a BridgeSpec, u64);
 
-/// The latest file, as far as it is not in force.
+/// The parts of the latest configuration that are not yet applied.
 #[derive(Default)]
 pub(super) struct Deferred {
     file: Integrations,
-    /// The connection that each waiting bridge has.
+    /// The current connection of each bridge with a deferred change.
     connections: BTreeMap<String, u64>,
 }
 
 impl Deferred {
-    /// Gives the tables to put into force now: those of `file`, but the running ones of bridges that wait.
+    /// Returns the configuration to apply now: `file`, with deferred bridges unchanged.
     pub(super) fn hold_back<'a>(
         &mut self,
         file: Integrations,

@@ -1,7 +1,7 @@
-//! The format of dead letters. Pure.
+//! The dead letter format. Pure.
 //!
-//! A dead letter is *kept* unchanged in a feed of its own, with the reason in its stamp. A copy is
-//! *announced* on the dead-letter topic.
+//! A dead letter is stored unchanged in a separate feed, with the reason in its metadata (stamp). A
+//! copy, the *announcement*, is published on the dead-letter topic.
 
 use broker_admin_api::DeadLetter;
 use broker_core::codec::UserProperties;
@@ -17,16 +17,15 @@ use crate::queues::{loop_guard, seconds};
 
 /// The note in the stamp of an announcement.
 const ANNOUNCEMENT: &str = "dead-letter";
-/// Longest reason.
 const REASON_CHARACTERS_MAX: usize = 600;
-/// How much of a payload a list shows.
+/// Maximum payload bytes shown in a list.
 const PREVIEW_BYTES: usize = 1_024;
 
-/// Why a message is a dead letter. Its JSON is the note of the kept message.
+/// Why a message is a dead letter. Stored as JSON in the message's note.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Cause {
-    /// It may quote the payload, so it goes only where the payload goes.
+    /// May quote the payload, so it is as sensitive as the payload.
     reason: String,
     #[serde(skip)]
     redacted: String,
@@ -66,8 +65,8 @@ pub(super) struct Letters {
 }
 
 impl Letters {
-    /// The kept letter, and then its announcement. The failure of an announcement is not announced,
-    /// because two rules could pass it back and forth.
+    /// Builds the stored dead letter and its announcement. A failed announcement is not itself
+    /// announced, because two rules could loop.
     pub(super) fn write(&self, queued: &Queued, cause: &Cause) -> Vec<Publication> {
         let Queued { stamp, message, .. } = queued;
         let kept = Publication {
@@ -117,13 +116,13 @@ fn is_announcement(stamp: &Stamp) -> bool {
     stamp.note.as_deref() == Some(ANNOUNCEMENT)
 }
 
-/// Puts a kept letter back into its integration's queue, with the same id.
+/// Requeues a dead letter for its integration, with the same ID.
 pub(super) fn replay(key: &Key, kept: &Queued) -> Publication {
     let stamp = Stamp { note: Cause::of(kept).note, hops: 0, ..kept.stamp.clone() };
     Publication { feed: Some(key.feed()), stamp, message: kept.message.clone() }
 }
 
-/// A kept letter, as the admin API lists it.
+/// Converts a dead letter to its admin API form.
 pub(super) fn describe(kept: &Queued) -> DeadLetter {
     let Cause { reason, action, .. } = Cause::of(kept);
     let payload = kept.message.publish().map(|publish| publish.payload).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Runs rules, sinks and bridges, each on a thread of its own, and declares streams.
+//! Runs rules, sinks and bridges, each on its own thread, and declares streams.
 //!
-//! Layer: above the records and the feeds, below the admin API. Every broker joins the feed of every
-//! rule and bridge, and the replicated state shares out the messages.
+//! Layer: above records and feeds, below the admin API. Every broker joins the queue (feed) of
+//! every rule and bridge, and the replicated state distributes the messages.
 
 mod bridge;
 mod dead_letters;
@@ -42,7 +42,7 @@ use thread::Thread;
 pub use dead_letters::{DeadLetterError, Disposal};
 pub use rule::with_sql_message;
 
-/// The tables of a file whose records are committed. The sender is dropped once they are applied.
+/// A configuration whose records are committed. The sender is dropped once it is applied.
 type FileChange = (broker_config::Integrations, oneshot::Sender<()>);
 
 /// The cluster in which integrations run.
@@ -67,7 +67,7 @@ impl Site {
     }
 }
 
-/// An integration, as the supervisor shows it to others.
+/// The supervisor's published view of an integration.
 struct Entry {
     version: String,
     health: Arc<Health>,
@@ -90,16 +90,16 @@ impl Integrations {
         (this.clone(), Supervisor::new(this, receiver))
     }
 
-    /// Puts the tables of a stand-alone broker into force. Commit their records first.
+    /// Applies a stand-alone broker's configuration. Commit its records first.
     pub async fn follow_file(&self, file: broker_config::Integrations) {
         let (done, applied) = oneshot::channel();
-        // The end of the supervisor ends the process.
+        // The process exits if the supervisor has stopped.
         let _ = self.changes.send((file, done)).await;
         let _ = applied.await;
         self.site.schemas.settled(&self.site.meta).await;
     }
 
-    /// Publishes a message as a rule does. Its schemas run on another thread than the caller's.
+    /// Publishes a message as a rule does. Schema validation runs on another thread.
     pub async fn publish(&self, message: Publication) -> Result<Vec<Accepted>, FeedError> {
         let feeds = self.site.feeds.clone();
         let judging = spawn_blocking(move || feeds.publish([&message]));
@@ -128,7 +128,7 @@ impl Integrations {
         let (entries, declared) = (Arc::clone(&self.entries.borrow()), self.site.feeds.specs());
         let status = |Entry { version, health, .. }: &Entry| IntegrationStatus {
             version: version.clone(),
-            // Before the queue, so that a window on its way there is in one of them.
+            // Read before the queue, so that a batch in transit is counted in at least one.
             backlog: self.backlog(&health.key.feed()),
             queue: queue_status(&self.site.feeds, &declared, &health.key.feed()),
             dead_letters: queue_status(&self.site.feeds, &declared, &health.key.dead_feed()),

@@ -1,4 +1,4 @@
-//! From records to the feeds, streams and threads that they need. Pure.
+//! Derives the required queues, streams and threads from the records. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use broker_sql::Query;
 
 use crate::schemas::review_feed;
 
-/// Names an integration.
+/// Identifies an integration.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub(crate) kind: IntegrationKind,
@@ -38,7 +38,7 @@ impl Key {
         }
     }
 
-    /// The stamp of a message that it publishes because of another. The time stays the original's.
+    /// The metadata for a derived message, which keeps the original's timestamp.
     pub(crate) fn stamp_after(&self, cause: &Stamp) -> Stamp {
         let (hops, feed) = (cause.hops.saturating_add(1), Some(self.feed()));
         Stamp { hops, feed, ..Stamp::of(cause.received_at, &self.name, None) }
@@ -97,12 +97,12 @@ pub(crate) struct Planned {
     pub(crate) definition: Definition,
 }
 
-/// What a broker should run.
+/// The desired integrations of a broker.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) integrations: BTreeMap<Key, Planned>,
     pub(crate) feeds: Vec<FeedSpec>,
-    /// The feeds whose records this broker can't read, and those of schemas that no longer flag.
+    /// Feeds to preserve: those with unreadable records, or of schemas that no longer flag.
     pub(crate) kept: BTreeSet<String>,
 }
 
@@ -128,7 +128,7 @@ impl Plan {
         self.feeds.iter().chain(kept).cloned().collect()
     }
 
-    /// The streams to declare. That of an unreadable record stays as it is `declared`, with its messages.
+    /// The streams to declare. One with an unreadable record stays as `declared`, with its data.
     pub(crate) fn streams(&self, declared: &[StreamSpec]) -> Vec<StreamSpec> {
         let all = self.integrations.iter().filter(|(key, _)| key.kind == IntegrationKind::Stream);
         let specs = all.filter_map(|(key, planned)| match &planned.definition {

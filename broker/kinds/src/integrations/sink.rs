@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep};
 use super::health::Health;
 use super::thread::{BACKOFF, Context, Work};
 
-/// The pause between two checks of a target that works.
+/// The health check interval for a working target.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// Jobs that wait for the thread, and jobs that it runs at once. Further rules wait.
+/// Maximum queued jobs, and maximum concurrent jobs. Further rules wait.
 const JOBS_MAX: usize = 256;
 
-/// Requests, each after its message's id and its row. The sink's thread borrows them.
+/// Requests with their message ID and row index. The sink's thread borrows them.
 pub(super) type Requests = Vec<(u64, u32, Arc<Request>)>;
 
 enum Job {
@@ -47,7 +47,7 @@ impl SinkHandle {
         self.ask(|reply| Job::Probe { statement, reply }).await?
     }
 
-    /// Gives one outcome for each request.
+    /// Writes the requests, and returns one outcome for each.
     pub(super) async fn write(
         &self,
         action: &str,
@@ -63,11 +63,11 @@ impl SinkHandle {
         let (reply, answer) = oneshot::channel();
         // A sink that has failed drops the job, and `reply` with it.
         let _ = self.0.send(job(reply)).await;
-        answer.await.map_err(|_| Fault::Unavailable("the sink can't run: see its status".into()))
+        answer.await.map_err(|_| Fault::Unavailable("the sink cannot run: see its status".into()))
     }
 }
 
-/// The thread's end of the handles. A clone can start the thread again.
+/// The receiving side of the sink handles. A clone can restart the thread.
 #[derive(Clone)]
 pub(super) struct SinkWork {
     spec: Arc<SinkSpec>,
@@ -115,7 +115,7 @@ impl Work for SinkWork {
                 result = &mut probe => {
                     let pause = if result.is_ok() { PROBE_INTERVAL } else { backoff.pause() };
                     probe.set(probe_after(pause));
-                    // A server may answer a ping and still take no writes.
+                    // A server may respond to pings but still reject writes.
                     if written_at.is_some_and(|at| at.elapsed() < PROBE_INTERVAL) {
                         continue;
                     }
@@ -132,7 +132,7 @@ impl Work for SinkWork {
 }
 
 impl Job {
-    /// Runs the job unless its rule gives up. A write says whether the server was available.
+    /// Runs the job unless its rule cancels it. A write reports whether the server was available.
     async fn run(self, sink: &Sink, health: &Health) -> Option<Result<(), Fault>> {
         match self {
             Self::Probe { statement, reply } => {

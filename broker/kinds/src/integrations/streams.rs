@@ -1,4 +1,4 @@
-//! Declares streams into the replicated state, and reports what they hold.
+//! Declares streams in the replicated state, and reports their status.
 
 use broker_admin_api::{
     IntegrationKind, IntegrationStatus, StreamBacklog, StreamGroupStatus, StreamStatus,
@@ -18,7 +18,7 @@ impl Integrations {
         self.site.feeds.streams()
     }
 
-    /// Declares the plan's streams, and logs those that are deleted. Gives the ones in force.
+    /// Declares the plan's streams and logs deletions. Returns the active streams.
     pub(super) async fn declare_streams(
         &self,
         serial: u64,
@@ -30,7 +30,7 @@ impl Integrations {
         for gone in before.iter().filter(|it| streams.store().bounds(&it.name).is_none()) {
             tracing::warn!(
                 stream = gone.name,
-                "a stream is deleted, because its definition is gone"
+                "deleted a stream because its definition was removed"
             );
         }
         Ok(streams.store().specs())
@@ -92,7 +92,7 @@ impl Integrations {
     }
 }
 
-/// A stream's definition as the log holds it.
+/// Converts a stream definition to its Raft log form.
 pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
     let group = |group: StreamGroup| GroupSpec {
         start: match group.start() {
@@ -115,25 +115,25 @@ pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
     }
 }
 
-/// The incarnation and the offset at which a feed goes on; `None` without its stream.
+/// The stream incarnation and offset at which a feed resumes; `None` if the stream is missing.
 pub(super) fn next_of(store: &StreamStore, place: &FeedPlace) -> Option<(u64, u64)> {
     let incarnation = store.bounds(&place.stream)?.incarnation;
     let next = place.next.filter(|(known, _)| *known == incarnation);
     next.or_else(|| Some((incarnation, store.seek(&place.stream, place.least_id)?)))
 }
 
-/// The error's own words are about rules and bridges.
+/// Formats the error for streams, because its default text refers to rules and bridges.
 pub(super) fn in_words(error: FeedError) -> String {
     match error {
         FeedError::TooOld => "streams need feature level 8: upgrade all brokers".to_owned(),
         FeedError::TooLarge => {
-            "the definitions of all streams are too long together: remove some topics".to_owned()
+            "the combined stream definitions are too large: remove some topics".to_owned()
         }
         other => other.to_string(),
     }
 }
 
-/// The time of an identifier, in Unix seconds.
+/// The timestamp in a message ID, in Unix seconds.
 const fn seconds(id: u64) -> i64 {
     (id / 1_000_000).cast_signed()
 }

@@ -1,4 +1,4 @@
-//! Makes the feeds, the streams and this broker's threads match the records. A task of the main thread.
+//! Reconciles queues, streams and integration threads with the records, on the main thread.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use super::warnings::Warnings;
 use super::{Entry, FileChange, Integrations, Site};
 use broker_cluster::threads::Gate;
 
-/// How often a failed declaration or a thread that did not start is tried again.
+/// The retry interval for failed declarations and thread starts.
 const TICK: Duration = Duration::from_secs(1);
 
 /// One version of an integration on this broker.
@@ -31,12 +31,12 @@ struct Unit {
     planned: Planned,
     health: Arc<Health>,
     thread: Thread,
-    /// Whether its feeds or its stream have been in force.
+    /// Whether its feeds or stream have been declared.
     is_declared: bool,
     sink: Option<(SinkWork, SinkHandle)>,
 }
 
-/// Follows the records.
+/// Reconciles the running integrations with their records.
 pub(crate) struct Supervisor {
     shared: Integrations,
     changes: mpsc::Receiver<FileChange>,
@@ -47,7 +47,7 @@ pub(crate) struct Supervisor {
     deferred: Deferred,
     is_declared: bool,
     units: BTreeMap<Key, Unit>,
-    /// Threads that were told to stop. A feed has one member here, so their successors wait.
+    /// Stopping threads. Their replacements wait, because a feed has one member per broker.
     ending: BTreeMap<Key, Thread>,
     warnings: Warnings,
 }
@@ -68,8 +68,8 @@ impl Supervisor {
         }
     }
 
-    /// Runs until it is dropped. A member of a cluster begins when its `gate` opens, because its
-    /// records may be old until then. A stand-alone broker has none, and follows its file.
+    /// Runs until dropped. A cluster member starts when `gate` opens, because its records may be
+    /// stale until then. A stand-alone broker has no `gate`, and follows its configuration file.
     pub(crate) async fn run(mut self, mut gate: Option<Gate>) {
         if let Some(gate) = &mut gate {
             gate.wait_for(true).await;
@@ -104,7 +104,7 @@ impl Supervisor {
         }
     }
 
-    /// Makes a new plan, and stops the threads that don't fit it.
+    /// Computes a new plan, and stops the threads that no longer match it.
     async fn replan(&mut self, policy: Arc<Policy>, file: broker_config::Integrations) {
         let Site { records_in, plan, .. } = *self.shared.site;
         let records: Vec<_> = records_in(&policy).iter().map(|it| it.1.clone()).collect();
@@ -118,7 +118,7 @@ impl Supervisor {
         let plan = spawn_blocking(move || plan(&policy, &file));
         self.plan = match plan.await {
             Ok(plan) => plan,
-            Err(error) => return tracing::error!(%error, "the old integrations stay in force"),
+            Err(error) => return tracing::error!(%error, "the previous integrations stay active"),
         };
         (self.records, self.serial) = (records, serial);
         let mut old = std::mem::take(&mut self.units);
@@ -144,7 +144,7 @@ impl Supervisor {
 
     /// Declares the streams and the feeds, and starts the threads that are missing.
     async fn settle(&mut self) {
-        // Each time, because an older declaration may have been committed late.
+        // Always redeclare, because an older declaration may have been committed late.
         let streams = self.shared.declare_streams(self.serial, &self.plan).await;
         let feeds = self.declare().await;
         self.is_declared = streams.is_ok() && feeds.is_ok();
@@ -171,7 +171,7 @@ impl Supervisor {
         self.warnings.log(&self.shared);
     }
 
-    /// Declares the plan's feeds, and logs the messages that are deleted with the others.
+    /// Declares the plan's feeds, and logs the messages lost with deleted feeds.
     async fn declare(&self) -> Result<(), FeedError> {
         let feeds = &self.shared.site.feeds;
         let before = feeds.specs();
@@ -184,7 +184,7 @@ impl Supervisor {
                 tracing::warn!(
                     queue,
                     messages,
-                    "a queue is deleted, because its rule, bridge or schema is gone"
+                    "deleted a queue because its rule, bridge or schema was removed"
                 );
             }
         }
@@ -208,9 +208,9 @@ impl Supervisor {
                 unit.thread.start(site, health, previous, work)
             }
             (Definition::Stream(_), _) => Ok(()),
-            _ => return Err("this broker can't read the record: upgrade the broker".to_owned()),
+            _ => return Err("cannot decode the record: upgrade the broker".to_owned()),
         };
-        started.map_err(|error| format!("its thread can't start: {error}"))
+        started.map_err(|error| format!("cannot start its thread: {error}"))
     }
 }
 

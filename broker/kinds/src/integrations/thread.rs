@@ -1,4 +1,4 @@
-//! The thread of one integration: its start, its restarts and its end.
+//! Starts, restarts and stops an integration's thread.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use crate::STACK_BYTES;
 use broker_cluster::feeds::Member;
 use broker_process::vital::panic_message;
 
-/// How long the work under way may go on after the request to stop.
+/// The grace period for work in progress after a stop request.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(3_200);
 /// How long the last acknowledgements may take.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// From the request to stop until nobody waits for the thread.
+/// The total time to wait for the thread after a stop request.
 const END_TIMEOUT: Duration = Duration::from_millis(4_500);
-/// The pauses between two attempts.
+/// The backoff between attempts.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), PAUSE_MAX);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The work of a thread.
 pub(super) trait Work: Send + 'static {
-    /// Works until the end. After an error or a panic it is called again.
+    /// Runs to completion. It is called again after an error or a panic.
     async fn run(&mut self, context: &Context) -> Result<(), String>;
 }
 
@@ -59,13 +59,13 @@ impl Thread {
         !self.0.is_closed()
     }
 
-    /// Waits for the end, but not for a thread that hangs.
+    /// Waits for the thread to exit, with a timeout.
     pub(super) async fn ended(&self) {
         let _ = timeout(END_TIMEOUT, self.0.closed()).await;
     }
 }
 
-/// What every integration works with.
+/// The runtime context of an integration.
 pub(super) struct Context {
     pub(super) site: Arc<Site>,
     pub(super) health: Arc<Health>,
@@ -76,7 +76,7 @@ impl Context {
     fn main(self, previous: Option<Thread>, mut work: impl Work) {
         let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
-            Err(error) => return self.health.fail(format!("its thread can't start: {error}")),
+            Err(error) => return self.health.fail(format!("cannot start its thread: {error}")),
         };
         runtime.block_on(async {
             if let Some(previous) = previous {
@@ -93,7 +93,7 @@ impl Context {
         let _ = self.stop.clone().wait_for(|stop| *stop).await;
     }
 
-    /// Gives `None` if the request to stop comes first.
+    /// Returns `None` if a stop is requested first.
     pub(super) async fn unless_stopped<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -102,8 +102,8 @@ impl Context {
         }
     }
 
-    /// Joins the integration's feed, and works until the membership or the work ends. A member that
-    /// `takes_turns` stands by while another broker has the turn.
+    /// Joins the integration's feed, and runs until the membership or the work ends. With
+    /// `takes_turns`, it stays on standby while another broker is active.
     pub(super) async fn as_member(
         &self,
         takes_turns: bool,
@@ -121,7 +121,7 @@ impl Context {
                 turn?;
             }
             self.health.enter(IntegrationState::Running);
-            tracing::info!(integration = feed, "an integration runs on this broker");
+            tracing::info!(integration = feed, "integration started");
             work(&member).await
         };
         let result = tokio::select! {
@@ -149,7 +149,7 @@ async fn repeat(
             Ok(Ok(())) => return,
             Ok(Err(_)) if is_stopped() => return,
             Ok(Err(reason)) => reason,
-            Err(panic) => format!("it panicked and starts again: {}", panic_message(&*panic)),
+            Err(panic) => format!("panicked and is restarting: {}", panic_message(&*panic)),
         };
         health.fail(reason);
         if started.elapsed() > PAUSE_MAX {
@@ -178,6 +178,6 @@ mod tests {
         };
         repeat(&health, &thread.0.subscribe(), work).await;
         assert_eq!(runs, 3);
-        assert_eq!(health.status().problem.unwrap(), "it panicked and starts again: run 2");
+        assert_eq!(health.status().problem.unwrap(), "panicked and is restarting: run 2");
     }
 }

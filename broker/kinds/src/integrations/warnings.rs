@@ -1,4 +1,4 @@
-//! Warns in the log of queues that fill up or drop messages.
+//! Logs warnings for queues that are nearly full or drop messages.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,10 +8,10 @@ use broker_core::gate::REVIEW_FEED_PREFIX;
 
 use super::Integrations;
 
-/// The pause between two warnings of one queue's drops.
+/// The minimum interval between drop warnings for one queue.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// What the log has said of each feed.
+/// The warnings already logged for each feed.
 #[derive(Default)]
 pub(super) struct Warnings(BTreeMap<String, Told>);
 

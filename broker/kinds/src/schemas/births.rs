@@ -1,4 +1,4 @@
-//! The Sparkplug births among the retained messages. Every broker has all of them.
+//! Reads Sparkplug birth certificates from the retained messages, which every broker has.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! From the records of schemas to what the threads check by.
+//! Compiles schema records into the validators that all threads use.
 
 use std::panic::catch_unwind;
 use std::sync::Arc;
@@ -20,21 +20,21 @@ pub struct Compiled {
     /// Ordered by name.
     pub(super) entries: Vec<Entry>,
     pub(super) schemas: Schemas,
-    /// All successors share them.
+    /// Counters shared with all later versions.
     pub(super) tallies: Tallies,
     /// `None` before the first schema.
     site: Option<Site>,
-    /// All successors share them too.
+    /// Also shared with all later versions.
     births: Option<Arc<dyn Births>>,
 }
 
-/// One record, and what checks in its name.
+/// A schema record and its active compiled schema.
 #[derive(Clone)]
 pub(super) struct Entry {
     record: Arc<Record>,
     /// The digest of the record's body.
     pub(super) version: String,
-    /// The serial of the policy that brought this version.
+    /// The serial of the policy that introduced this version.
     pub(super) since: u64,
     /// With a `problem`, an earlier version or one that refuses everything.
     pub(super) schema: Arc<Schema>,
@@ -42,12 +42,12 @@ pub(super) struct Entry {
 }
 
 impl Compiled {
-    /// No schema yet. Its successors read Sparkplug's aliases in `births`.
+    /// An empty set. Later versions resolve Sparkplug aliases from `births`.
     pub(super) fn reading(births: Arc<dyn Births>) -> Self {
         Self { births: Some(births), ..Self::default() }
     }
 
-    /// Whether the policy has the same records. It compares no bodies, so a worker may ask.
+    /// Whether the policy has the same records. Cheap enough for a worker: it compares no bodies.
     pub(super) fn is_of(&self, policy: &Policy) -> bool {
         let known = self.entries.iter().map(|entry| Arc::as_ptr(&entry.record));
         records_in(policy).map(std::ptr::from_ref).eq(known)
@@ -58,7 +58,7 @@ impl Compiled {
         self.serial > policy.serial() || self.is_of(policy)
     }
 
-    /// A gate for one thread; `None` if no topic has a schema.
+    /// A validator for one thread; `None` if no topic has a schema.
     pub fn gate(&self) -> Option<Box<dyn Gate>> {
         let site = self.site.as_ref().filter(|_| self.schemas.has_topics())?.clone();
         Some(Box::new(SchemaGate::new(self.schemas.clone(), self.tallies.clone(), site)))
@@ -83,7 +83,7 @@ impl Compiled {
         let entries: Vec<_> = records_in(policy).filter_map(entry).collect();
         let all = entries.iter().map(|entry| Arc::clone(&entry.schema));
         let schemas = Schemas::with_births(all, self.births.clone());
-        // The gates before these may count a removed schema once more.
+        // The previous validators may still count a removed schema.
         self.tallies.retain(|name| schemas.get(name).and(self.schemas.get(name)).is_some());
         let (tallies, site) = (self.tallies.clone(), Some(site));
         Self {
@@ -101,26 +101,26 @@ fn records_in(policy: &Policy) -> impl Iterator<Item = &Record> {
     policy.records().of_kind(RecordKey::of::<SchemaRecord>(""))
 }
 
-/// The schema of a record, or its stand-in and the reason.
+/// Compiles a record. On failure, returns a fallback schema and the reason.
 fn compile(record: &Opaque, before: Option<&Arc<Schema>>) -> (Arc<Schema>, Option<String>) {
     let why = match record.read() {
-        None => "this broker can't read the record: upgrade the broker".to_owned(),
-        // Every broker compiles the same record, also at its start. A panic would end them all.
+        None => "cannot decode the record: upgrade the broker".to_owned(),
+        // Every broker compiles this record, also at startup, so a panic would crash them all.
         Some(SchemaRecord(spec)) => match catch_unwind(|| Schema::compile(&spec)) {
             Ok(Ok(schema)) => return (Arc::new(schema), None),
             Ok(Err(error)) => error.to_string(),
-            Err(panic) => format!("its compiler has panicked: {}", panic_message(&*panic)),
+            Err(panic) => format!("the schema compiler panicked: {}", panic_message(&*panic)),
         },
     };
     let (schema, effect) = match before.filter(|before| before.problem().is_none()) {
-        Some(before) => (Arc::clone(before), "the previous schema stays in force"),
+        Some(before) => (Arc::clone(before), "the previous schema stays active"),
         None => (Arc::new(Schema::broken(&outline(record), &why)), "its messages are refused"),
     };
-    tracing::error!(schema = record.name, error = why, "a schema can't be compiled, so {effect}");
+    tracing::error!(schema = record.name, error = why, "cannot compile a schema, so {effect}");
     (schema, Some(format!("{why}; {effect}")))
 }
 
-/// The name and the topics of a record of any version. If they can't be told, it is for all topics.
+/// Extracts the name and topics from a record of any version. Defaults to all topics.
 fn outline(record: &Opaque) -> SchemaSpec {
     #[derive(serde::Deserialize)]
     struct Outline {
@@ -171,7 +171,7 @@ mod tests {
         let bad = good.next(&policy(2, &[("a", "{"), ("b", "{")]), site());
         let [kept, broken] = &bad.entries[..] else { panic!() };
         assert!(kept.schema.check("a", b"1").is_ok() && kept.schema.check("a", b"[]").is_err());
-        assert!(kept.problem.as_ref().unwrap().ends_with("the previous schema stays in force"));
+        assert!(kept.problem.as_ref().unwrap().ends_with("the previous schema stays active"));
         assert!(broken.schema.check("b", b"1").is_err() && bad.schemas.for_topic("b").is_some());
         assert!(broken.problem.as_ref().unwrap().ends_with("its messages are refused"));
     }

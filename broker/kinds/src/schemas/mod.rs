@@ -1,7 +1,7 @@
-//! The schemas in force on this broker: their records are compiled once, and all threads share the result.
+//! The active schemas of this broker, compiled once and shared by all threads.
 //!
-//! A worker confirms a policy only when it has that policy's schemas. So the listeners of a broker that
-//! starts stay closed until they are compiled.
+//! A worker confirms a policy only once it has that policy's schemas, so a starting broker's
+//! listeners stay closed until they are compiled.
 
 mod births;
 mod compiled;
@@ -22,7 +22,7 @@ use crate::STACK_BYTES;
 use broker_process::blocking::aside;
 pub use compiled::Compiled;
 
-/// The least time between two lines about failures, however many devices fail.
+/// The minimum interval between log lines about validation failures.
 const LOG_PAUSE: Duration = Duration::from_secs(5);
 
 /// The compiled schemas. Cheap to clone. The default has none.
@@ -30,7 +30,7 @@ const LOG_PAUSE: Duration = Duration::from_secs(5);
 pub struct InForce(watch::Sender<Arc<Compiled>>);
 
 impl InForce {
-    /// Tells of each change.
+    /// Subscribes to changes.
     pub fn watch(&self) -> watch::Receiver<Arc<Compiled>> {
         self.0.subscribe()
     }
@@ -62,7 +62,7 @@ impl InForce {
         }
     }
 
-    /// The gates of messages that no worker admits.
+    /// The validators for messages that do not enter through a worker.
     pub fn gates(&self, meta: &MetaGroup) -> Gates {
         let (compiled, policies) = (self.watch(), meta.policy());
         Arc::new(move || {
@@ -86,8 +86,8 @@ impl InForce {
                 let site = site.clone();
                 match aside("schemas", STACK_BYTES, move || before.next(&policy, site)).await {
                     Ok(next) => drop(self.0.send_replace(Arc::new(next))),
-                    // The end of this task ends the broker, which could not keep its promise.
-                    Err(error) => return tracing::error!(%error, "the schemas can't be compiled"),
+                    // Returning stops the broker, which could not enforce its schemas.
+                    Err(error) => return tracing::error!(%error, "cannot compile the schemas"),
                 }
             }
             if policies.changed().await.is_err() {
@@ -96,7 +96,7 @@ impl InForce {
         }
     }
 
-    /// Logs the newest failure now and then. A client of MQTT 3 is told nothing, so people look here.
+    /// Periodically logs the latest failure, because MQTT 3 clients are not notified.
     pub async fn log_failures(self) {
         loop {
             self.any().await;
@@ -110,7 +110,7 @@ impl InForce {
                     client_id,
                     topic,
                     reason,
-                    "a message failed a schema"
+                    "a message failed schema validation"
                 );
             }
         }

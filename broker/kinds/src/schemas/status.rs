@@ -1,4 +1,4 @@
-//! What this broker tells of its schemas.
+//! Reports the status of this broker's schemas.
 
 use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus};
 use broker_cluster::feeds::Feeds;
@@ -11,8 +11,8 @@ use super::{InForce, review_feed};
 use crate::queues::queue_status;
 
 impl InForce {
-    /// Ordered by name. With `only`, it is that schema with all its last failures. Otherwise each
-    /// has only the newest one, so that the report stays small.
+    /// Lists schemas by name, each with only its latest failure to keep the report small. `only`
+    /// selects one schema, with all its recent failures.
     pub(crate) fn status(
         &self,
         meta: &MetaGroup,
@@ -23,7 +23,7 @@ impl InForce {
         if compiled.entries.is_empty() {
             return Vec::new();
         }
-        // Below that level the replicated state publishes its wills and delayed messages unchecked.
+        // Below that feature level, replicated wills and delayed messages are not validated.
         let has_verdicts = meta.state().has_feature(Feature::Verdicts);
         let enforced = meta.enforced_serial().filter(|_| has_verdicts);
         let declared = feeds.specs();
@@ -51,7 +51,7 @@ impl InForce {
     }
 }
 
-/// A schema runs once every entry checks it, and flagged messages have their queue.
+/// A schema is running once all publish paths enforce it and its flagged queue exists.
 fn state(entry: &Entry, enforced: Option<u64>, queue: Option<QueueStatus>) -> IntegrationState {
     let flags = entry.schema.spec().on_failure.action == FailureAction::Flag;
     match entry.problem {

@@ -7,7 +7,7 @@ use broker_extension::ModuleFacts;
 
 use super::*;
 
-/// The events that wait for one extension. A new one replaces the oldest.
+/// Maximum queued events per extension. The oldest is dropped first.
 const EVENTS_MAX: u64 = 100_000;
 const EVENT_BYTES_MAX: u64 = 64 << 20;
 
@@ -47,7 +47,7 @@ impl DeclaredKind for ExtensionRecord {
                 "Read its last failure and its log. Then correct its module, or raise its limits.",
             ),
             IntegrationState::Failed => {
-                ("can't be loaded", "Correct its module, settings or secrets, or undo the edit.")
+                ("cannot be loaded", "Correct its module, settings or secrets, or undo the edit.")
             }
             _ => return integrations::failure::<Self>(status),
         };

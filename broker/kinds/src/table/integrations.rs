@@ -65,26 +65,27 @@ fn hide(secret: &mut Secret) {
 pub(super) fn failure<K: DeclaredKind>(status: &Status) -> Option<Problem> {
     let is_full = status.queue.is_some_and(is_full);
     let (what, next_step) = match (status.state, status.connected) {
-        (IntegrationState::Failed, _) => ("can't run", "Correct its definition or its secrets."),
+        (IntegrationState::Failed, _) => ("cannot run", "Correct its definition or its secrets."),
         (_, Some(false)) if status.kind == IntegrationKind::Rule => {
-            ("waits for a target", "Repair the sink or bridge that it writes to.")
+            ("is waiting for a target", "Repair the sink or bridge that it writes to.")
         }
-        (_, Some(false)) => {
-            ("is not connected", "Check that its target runs, and the address and the credentials.")
-        }
-        _ if is_full => ("can't keep up", "Make its target faster, or enlarge its queue."),
+        (_, Some(false)) => (
+            "is not connected",
+            "Check that its target is running, and verify the address and credentials.",
+        ),
+        _ if is_full => ("cannot keep up", "Make its target faster, or enlarge its queue."),
         _ => return None,
     };
     let queue = status.queue.filter(|queue| queue.messages > 0).map(|queue| match is_full {
         true => "Its queue is full, so messages are lost.".to_owned(),
-        false => format!("Messages in its queue: {}.", queue.messages),
+        false => format!("Queued messages: {}.", queue.messages),
     });
     let detail = Vec::from_iter(status.problem.as_deref().map(cause).into_iter().chain(queue));
     let severity = if is_full { Critical } else { Warning };
     Some(K::problem(severity, status, [what, &detail.join(" "), next_step]))
 }
 
-/// A queue that drops by its bytes stays a little below their limit.
+/// A queue limited by bytes starts dropping slightly below its limit.
 fn is_full(queue: QueueStatus) -> bool {
     let is_near = |used: u64, max: u64| max > 0 && used >= max - max / 20;
     queue.dropped > 0

@@ -57,8 +57,8 @@ trait DeclaredKind: broker_records::Kind {
     /// A problem that needs attention although the object works. The time is in Unix seconds.
     fn warning(status: &Status, _now: i64) -> Option<Problem> {
         let letters = status.dead_letters.filter(|letters| letters.messages > 0)?.messages;
-        let detail = format!("Messages that it could not deliver: {letters}.");
-        let next_step = "Read their reasons, and remove the cause. Then replay or discard them.";
+        let detail = format!("Undeliverable messages: {letters}.");
+        let next_step = "Check why they failed and fix the cause. Then replay or discard them.";
         Some(Self::problem(Warning, status, ["has dead letters", &detail, next_step]))
     }
 

@@ -7,7 +7,7 @@ use super::*;
 /// The newest flagged messages of each schema are kept, within both limits.
 const MESSAGES_MAX: u64 = 10_000;
 const BYTES_MAX: u64 = 16 << 20;
-/// A schema's failure is a problem for so long.
+/// How long a validation failure is reported as a problem.
 const FAILURE_FRESH_SECONDS: i64 = 300;
 
 impl DeclaredKind for SchemaRecord {
@@ -32,7 +32,7 @@ impl DeclaredKind for SchemaRecord {
 
     fn failure(status: &Status) -> Option<Problem> {
         let next_step = "Correct its definition, or upgrade the brokers.";
-        let texts = ["can't be compiled", &cause(status.problem.as_ref()?), next_step];
+        let texts = ["cannot be compiled", &cause(status.problem.as_ref()?), next_step];
         Some(Self::problem(Critical, status, texts))
     }
 
@@ -46,8 +46,8 @@ impl DeclaredKind for SchemaRecord {
             last.client_id,
             cause(&last.reason),
         );
-        let next_step =
-            "Read its last failures. Then correct the devices, or add a version that fits them.";
+        let next_step = "Check its recent failures. Then fix the devices, or add a schema version that accepts \
+             their messages.";
         Some(Self::problem(Warning, status, ["has failures", &detail, next_step]))
     }
 }

@@ -23,13 +23,11 @@ impl DeclaredKind for StreamRecord {
 
     fn failure(status: &Status) -> Option<Problem> {
         let (what, detail, next_step) = match (&status.problem, &status.stream) {
-            (Some(why), _) => {
-                ("is not in force", cause(why), "Remove the cause, or undo the edit.")
-            }
+            (Some(why), _) => ("is not active", cause(why), "Fix the cause, or undo the edit."),
             (None, Some(StreamStatus { refusing: true, refused, .. })) => (
                 "is full",
-                format!("It refuses the publishers of its topics. Refused messages: {refused}."),
-                "Give it more bytes or a shorter age, or let it drop the oldest messages.",
+                format!("Publishes to its topics are rejected. Rejected messages: {refused}."),
+                "Raise its size limit, lower its maximum age, or let it drop the oldest messages.",
             ),
             _ => return None,
         };
@@ -42,12 +40,12 @@ impl DeclaredKind for StreamRecord {
         let late = stream.groups.iter().filter(|group| is_late(stream, group, now));
         let StreamGroupStatus { name, members, lag, missed, .. } = late.max_by_key(|it| it.lag)?;
         let texts = [
-            &format!("A group of the stream {} is far behind", status.name),
+            &format!("A consumer group of stream {} is far behind", status.name),
             &format!(
-                "Retention will soon remove messages that {name:?} has not had. Lag: {lag}. \
+                "Retention will soon remove messages that {name:?} has not consumed. Lag: {lag}. \
                  Members: {members}. Missed so far: {missed}."
             ),
-            "Add members, or raise the retention. Delete the group if nobody needs it.",
+            "Add members, or raise the retention. Delete the group if it is unused.",
         ];
         Some(problem(Warning, Subject::Stream, Some(&status.name), texts))
     }

@@ -1,4 +1,4 @@
-//! From a source's answer to the end of a connection.
+//! Tests of the login lifecycle, from provider response to disconnection.
 
 use broker_policy::RefusalReason::{
     CredentialExpired, SourceUnavailable, UnknownUser, WrongPassword,

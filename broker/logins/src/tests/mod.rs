@@ -1,4 +1,4 @@
-//! The decisions under virtual time.
+//! Authentication logic tests under virtual time.
 
 mod login;
 mod scheduler;

@@ -1,4 +1,4 @@
-//! Which questions reach a source.
+//! Tests of provider request scheduling.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,13 +1,15 @@
-//! What is logged: the broker's own events by their level, a library's only where it is named. Pure.
+//! The log filter: broker events are filtered by level; library events must be enabled by name.
+//! Pure.
 
 use broker_config::LogLevel;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
-/// What the names of the broker's own crates begin with.
+/// Name prefixes of the broker's crates.
 const OWN: [&str; 2] = ["broker", "mqtt_broker"];
 
-/// The filter for a level and for what `RUST_LOG` holds, which wins; and what is wrong with the latter.
+/// Builds the filter from `level` and `RUST_LOG`, which takes precedence. Also returns any
+/// `RUST_LOG` parse error.
 pub(super) fn of(level: LogLevel, variable: Option<&str>) -> (EnvFilter, Option<String>) {
     let configured = own(level.as_str());
     let Some(text) = variable.filter(|text| !text.trim().is_empty()) else {
@@ -19,13 +21,13 @@ pub(super) fn of(level: LogLevel, variable: Option<&str>) -> (EnvFilter, Option<
     }
 }
 
-/// Lets audit lines pass at every level.
+/// Enables audit lines at every log level.
 pub(super) fn with_audit(filter: EnvFilter) -> EnvFilter {
     let directive = format!("{}=info", super::AUDIT_TARGET).parse();
     directive.into_iter().fold(filter, EnvFilter::add_directive)
 }
 
-/// `RUST_LOG` as it is meant here: a level that stands alone is that of the broker's own events.
+/// Rewrites `RUST_LOG` so that a bare level applies only to the broker's crates.
 fn directives(text: &str) -> String {
     let meant = text.split(',').map(str::trim).map(|part| match part.parse::<LevelFilter>() {
         Ok(_) if !part.is_empty() => own(part),
@@ -34,7 +36,7 @@ fn directives(text: &str) -> String {
     meant.collect::<Vec<_>>().join(",")
 }
 
-/// The directive, and its twin for a module that is in a crate of its own: `broker::tls` means `broker_tls`.
+/// Adds the equivalent crate directive: `broker::tls` also matches `broker_tls`.
 fn with_crate(directive: &str) -> String {
     let Some(module) = directive.strip_prefix("broker::") else { return directive.to_owned() };
     let module = module.replacen("forwarding", "integrations", 1);

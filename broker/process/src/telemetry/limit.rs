@@ -1,31 +1,30 @@
-//! Lines that clients can cause are limited in number.
+//! Rate limiting for log lines that clients can trigger.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::sync::lock;
 
-/// Lines within [`WINDOW`].
+/// Maximum lines per [`WINDOW`].
 const LINES_MAX: u32 = 5;
 
-/// Over which lines are counted.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The lines of one kind: a few a second, and then how many more there were.
+/// Allows a few log lines of one kind per second, then logs how many were suppressed.
 #[derive(Debug)]
 pub struct LineLimit {
     limit: Mutex<Limit>,
-    /// What the others tell of.
+    /// Describes the suppressed lines.
     others: &'static str,
 }
 
 impl LineLimit {
-    /// `others` names the lines, for the count of those that are left out.
+    /// `others` is the message logged with the count of suppressed lines.
     pub const fn new(others: &'static str) -> Self {
         Self { limit: Mutex::new(Limit::new()), others }
     }
 
-    /// Whether one more line may be written; what is left out is counted and told.
+    /// Whether another line may be logged. Suppressed lines are counted and reported.
     pub fn allows_one(&'static self) -> bool {
         match lock(&self.limit).ask(Instant::now()) {
             Verdict::Tell => return true,
@@ -35,28 +34,28 @@ impl LineLimit {
         false
     }
 
-    /// Says how many lines were left out, once the time is over that they are counted in.
+    /// Logs the number of suppressed lines when the window ends.
     async fn tell_count(&self) {
         tokio::time::sleep(WINDOW).await;
         let count = lock(&self.limit).take_left_out();
-        tracing::warn!(count, "{}; their lines are left out", self.others);
+        tracing::warn!(count, "{}; log lines suppressed", self.others);
     }
 }
 
-/// The lines of late. Pure: the time is given.
+/// Line counts for the current window. Pure: time is a parameter.
 #[derive(Debug)]
 struct Limit {
-    /// Since when they are counted; `None`: none yet.
+    /// The start of the window; `None` before the first line.
     since: Option<Instant>,
     lines: u32,
     left_out: u64,
 }
 
-/// What becomes of a line.
+/// Whether a line is written or suppressed.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Tell,
-    /// The first one: their count is to be told later.
+    /// Suppressed. The first such line schedules the summary.
     LeaveOut {
         is_first: bool,
     },
@@ -67,7 +66,7 @@ impl Limit {
         Self { since: None, lines: 0, left_out: 0 }
     }
 
-    /// Asks for one more line.
+    /// Decides whether to write the next line.
     fn ask(&mut self, now: Instant) -> Verdict {
         if self.since.is_none_or(|since| now.saturating_duration_since(since) >= WINDOW) {
             (self.since, self.lines) = (Some(now), 0);
@@ -80,7 +79,7 @@ impl Limit {
         Verdict::LeaveOut { is_first: self.left_out == 1 }
     }
 
-    /// How many were left out since this was asked last.
+    /// Returns and resets the suppressed count.
     fn take_left_out(&mut self) -> u64 {
         std::mem::take(&mut self.left_out)
     }

@@ -1,6 +1,6 @@
-//! Where the log goes, and in which shape: one line an event, written by a thread of its own.
+//! Logging setup: one line per event, written by a dedicated thread.
 //!
-//! Who logs puts a line into a bounded queue and goes on, whoever reads the log and however slowly.
+//! Callers append to a bounded queue, so a slow log consumer never blocks them.
 
 mod filter;
 mod limit;
@@ -26,22 +26,22 @@ use place::Places;
 use queue::{Entrance, Queue};
 use time::Clock;
 
-/// At the end of the process: how long nobody may read the log before what is left of it is given up.
+/// At exit, how long the log output may stall before the remaining lines are discarded.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Stack of the thread that writes, in bytes: it formats one line of its own.
+/// Stack size of the writer thread, which formats only its own error lines.
 const STACK_BYTES: usize = 256 << 10;
 
-/// The lines of this process.
+/// The process-wide log queue.
 static QUEUE: Queue = Queue::new();
 
-/// The target of audit lines. A JSON log has them at every level, and they have room of their own.
+/// The audit log target. JSON logs include it at every level, with reserved queue capacity.
 pub const AUDIT_TARGET: &str = "broker::audit";
 
-/// The start of this process's log, by both clocks.
+/// When logging started, in wall-clock and monotonic time.
 static STARTED: OnceLock<(SystemTime, Instant)> = OnceLock::new();
 
-/// Whether this time, in Unix milliseconds, is before the start of the log.
+/// Whether this time, in Unix milliseconds, is before logging started.
 pub fn is_before_start(millis: u64) -> bool {
     let since_epoch = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default();
     STARTED.get().is_some_and(|(time, instant)| {
@@ -51,8 +51,7 @@ pub fn is_before_start(millis: u64) -> bool {
     })
 }
 
-/// Starts logging. `RUST_LOG` wins over the level of the configuration. A second call in one
-/// process changes nothing.
+/// Starts logging. `RUST_LOG` overrides the configured level. Later calls have no effect.
 pub fn start(log: &Log) {
     STARTED.get_or_init(|| (SystemTime::now(), Instant::now()));
     let (places, failed) = Places::open(log);
@@ -63,12 +62,11 @@ pub fn start(log: &Log) {
     let filter = if log.format == LogFormat::Json { filter::with_audit(filter) } else { filter };
     let lines = lines(log, &places);
     if tracing_subscriber::registry().with(filter).with(lines).try_init().is_err() {
-        return tracing::debug!("logging has been started before");
+        return tracing::debug!("logging is already initialised");
     }
     let thread = std::thread::Builder::new().name("logging".to_owned()).stack_size(STACK_BYTES);
     if let Err(error) = thread.spawn(move || place::write(&QUEUE, places)) {
-        let _ =
-            writeln!(std::io::stderr(), "nothing is logged: there is no thread for it: {error}");
+        let _ = writeln!(std::io::stderr(), "cannot start the logging thread: {error}");
         return;
     }
     report_panics();
@@ -82,9 +80,9 @@ pub fn start(log: &Log) {
 
 type Filtered = Layered<EnvFilter, Registry>;
 
-/// Makes lines of events.
+/// Builds the layer that formats events.
 fn lines(log: &Log, places: &Places) -> Box<dyn Layer<Filtered> + Send + Sync> {
-    // A terminal takes colours, a file that is written beside it does not.
+    // Use colours only if a terminal is the sole destination.
     let is_terminal = places.are_only_stderr() && std::io::stderr().is_terminal();
     let is_timed = log.time_format.as_deref() != Some("") && !places.are_only_syslog();
     let plain = layer::<Filtered>().with_ansi(is_terminal).with_writer(Entrance(&QUEUE));
@@ -98,18 +96,17 @@ fn lines(log: &Log, places: &Places) -> Box<dyn Layer<Filtered> + Send + Sync> {
     }
 }
 
-/// Opens the log file anew, for who has moved it away, once what came before is written.
+/// Reopens the log file for log rotation, after flushing the queued lines.
 pub fn reopen() {
     QUEUE.reopen();
 }
 
-/// Waits until the log is written, as long as somebody reads it.
+/// Flushes the log, unless the output stalls.
 pub fn finish() {
     QUEUE.finish(PATIENCE);
 }
 
-/// Says on standard error why the process ends, after all that was logged; whatever is logged, and
-/// where to.
+/// Flushes the log, then prints the exit reason to standard error regardless of the log settings.
 pub fn last_words(words: String) {
     finish();
     let (said, wait) = sync_channel(1);
@@ -117,13 +114,13 @@ pub fn last_words(words: String) {
         let _ = writeln!(std::io::stderr(), "{words}");
         let _ = said.send(());
     };
-    // Who does not read does not keep the process from ending either.
+    // A blocked standard error must not prevent the process from exiting.
     if std::thread::Builder::new().spawn(say).is_ok() {
         let _ = wait.recv_timeout(PATIENCE);
     }
 }
 
-/// Has panics be log lines: what is printed otherwise waits for whoever reads it.
+/// Routes panics to the log, because the default hook can block on standard error.
 fn report_panics() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -135,11 +132,11 @@ fn report_panics() {
             .then(|| tracing::field::display(backtrace));
         let thread = std::thread::current();
         let thread = thread.name().unwrap_or("?");
-        tracing::error!(backtrace, "thread {thread:?} has {panic}");
+        tracing::error!(backtrace, "thread {thread:?} {panic}");
     }));
 }
 
-/// Shows an error with its causes in one line: each level tells its own part only.
+/// Displays an error and its source chain on one line.
 #[derive(Debug)]
 pub struct Chain<'a>(pub &'a dyn Error);
 

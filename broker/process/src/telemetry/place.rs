@@ -1,4 +1,4 @@
-//! Where log lines are written to, and the thread that writes them. IO.
+//! Log destinations and the log writer thread. IO.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -14,19 +14,19 @@ use tracing::Level;
 
 use super::queue::{Lines, Queue};
 
-/// Bytes that are written at once: what a pipe takes in one piece.
+/// Maximum bytes per write: the size of an atomic pipe write.
 const CHUNK_BYTES: usize = 4_096;
 
-/// Between two attempts to write to a pipe that is full, and that its other owner has made non-blocking.
+/// Retry interval for a full pipe that another process has made non-blocking.
 const FULL_PIPE_PAUSE: Duration = Duration::from_millis(10);
 
-/// Where the system's log listens.
+/// The syslog socket.
 const SYSLOG: &str = "/dev/log";
 
 /// The broker's group may read it.
 const FILE_MODE: u32 = 0o640;
 
-/// Writes what is in the queue, for as long as the process lives.
+/// Drains the queue for the lifetime of the process.
 pub(super) fn write(queue: &Queue, mut places: Places) {
     let mut lines = Lines::default();
     loop {
@@ -37,15 +37,15 @@ pub(super) fn write(queue: &Queue, mut places: Places) {
         }
         match errand.dropped + lost {
             0 => {}
-            // An error, so that it is told at every level.
+            // Logged as an error, so that it appears at every level.
             lines => {
-                tracing::error!(lines, "lines are missing in the log: it is written too slowly")
+                tracing::error!(lines, "log lines were dropped: the log output is too slow")
             }
         }
     }
 }
 
-/// Every place that gets each line.
+/// The destinations that receive every line.
 #[derive(Debug, Default)]
 pub(super) struct Places {
     stderr: bool,
@@ -55,8 +55,8 @@ pub(super) struct Places {
 }
 
 impl Places {
-    /// The places that the configuration names, and what is wrong with some. Standard error stands in
-    /// for a file that can't be opened.
+    /// Opens the configured destinations and returns any errors. Falls back to standard error if
+    /// the file cannot be opened.
     pub(super) fn open(log: &Log) -> (Self, Vec<String>) {
         let mut failed = Vec::new();
         let file = log.file.as_ref().and_then(|path| match LogFile::open(path) {
@@ -64,7 +64,7 @@ impl Places {
             Err(error) => {
                 let path = path.display();
                 failed.push(format!(
-                    "the log file {path} can't be opened, the log goes to standard error: {error}"
+                    "cannot open the log file {path}, logging to standard error: {error}"
                 ));
                 None
             }
@@ -87,11 +87,11 @@ impl Places {
         !self.stderr && !self.stdout && self.file.is_none()
     }
 
-    /// Writes the lines everywhere. Gives how many are missing in the file since it could not be
-    /// written, once it can be again.
+    /// Writes the lines to every destination. When the file becomes writable again, returns the
+    /// number of lines that it lost.
     fn write(&mut self, lines: &Lines, queue: &Queue) -> u64 {
         let mut missing = 0;
-        // The file first: it never waits for a reader.
+        // Write the file first, since it never blocks on a reader.
         if let Some(file) = &mut self.file {
             for (chunk, count) in lines.chunks(CHUNK_BYTES) {
                 missing += file.write(chunk, count);
@@ -118,16 +118,16 @@ impl Places {
             && let Err(error) = file.reopen()
         {
             let path = file.path.display();
-            tracing::error!(%path, %error, "the log file can't be opened anew, the old one is written on");
+            tracing::error!(%path, %error, "cannot reopen the log file; still writing to the old one");
         }
     }
 }
 
-/// Past the library's lock: a write that waits holds up nobody else who prints.
+/// Bypasses the standard library's lock, so that a blocked write does not block other threads.
 fn print(stream: impl AsFd, lines: &Lines, queue: &Queue) {
     for (chunk, _) in lines.chunks(CHUNK_BYTES) {
         if write_all(&stream, chunk).is_err() {
-            // Where nobody reads any more there is nobody to tell either.
+            // The stream is closed, so the error cannot be reported.
             return;
         }
         queue.has_progressed();
@@ -147,7 +147,7 @@ fn write_all(stream: impl AsFd, mut bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
-/// The log file. What can't be written, because the disk is full for example, is counted.
+/// The log file. Counts lines lost to write errors, such as a full disk.
 #[derive(Debug)]
 struct LogFile {
     path: PathBuf,
@@ -165,14 +165,14 @@ impl LogFile {
         Ok(())
     }
 
-    /// Gives how many lines are missing before these.
+    /// Returns the number of lines lost before this chunk.
     fn write(&mut self, chunk: &[u8], lines: u64) -> u64 {
         match write_all(&self.file, chunk) {
             Ok(()) => std::mem::take(&mut self.missing),
             Err(error) => {
                 if self.missing == 0 {
                     let path = self.path.display();
-                    let _ = writeln!(io::stderr(), "the log file {path} can't be written: {error}");
+                    let _ = writeln!(io::stderr(), "cannot write the log file {path}: {error}");
                 }
                 self.missing += lines;
                 0
@@ -185,7 +185,7 @@ fn append_to(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(path)
 }
 
-/// The system's log, by the protocol of RFC 3164 as the C library speaks it.
+/// A syslog client that uses the C library's form of RFC 3164.
 #[derive(Debug)]
 struct Syslog {
     socket: UnixDatagram,
@@ -203,7 +203,7 @@ impl Syslog {
         let (priority, process) = (priority(self.facility, level), std::process::id());
         let _ = write!(self.message, "<{priority}>mqtt-broker[{process}]: ");
         self.message.extend_from_slice(line.trim_ascii());
-        // Where no system's log listens there is nobody to tell.
+        // Without a syslog daemon, the error cannot be reported.
         let _ = self.socket.send_to(&self.message, SYSLOG);
     }
 }

@@ -1,4 +1,4 @@
-//! Log lines between those who log and the thread that writes.
+//! The bounded queue between logging threads and the log writer.
 
 use std::io;
 use std::mem;
@@ -11,23 +11,23 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use crate::sync::lock;
 
-/// Most bytes that wait. What does not fit is dropped and counted.
+/// Maximum queued bytes. Excess lines are dropped and counted.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
 
-/// Room that errors have beyond that: a flood of lesser lines does not keep them out.
+/// Extra capacity for errors, so that a flood of lower-level lines cannot displace them.
 const ERROR_BYTES_MAX: usize = 128 << 10;
 
-/// Room that audit lines have beside all others: one change can have thousands of them.
+/// Separate capacity for audit lines, since one change can produce thousands.
 const AUDIT_BYTES_MAX: usize = 16 << 20;
 
-/// Memory that is kept while there is nothing to write, in bytes.
+/// Buffer capacity retained while idle.
 const IDLE_BYTES_MAX: usize = 4 << 10;
 
-/// Lines in one piece of memory.
+/// Log lines in a contiguous buffer.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
     bytes: Vec<u8>,
-    /// Where each line ends, and how much it matters.
+    /// Each line's end offset and level.
     ends: Vec<(usize, Level)>,
 }
 
@@ -45,7 +45,7 @@ impl Lines {
         starts.zip(&self.ends).map(|(start, (end, level))| (&self.bytes[start..*end], *level))
     }
 
-    /// Whole lines together, as many as fit in `bytes`, but at least one; with their number.
+    /// Yields chunks of whole lines, up to `bytes` but at least one line, with their line counts.
     pub(super) fn chunks(&self, bytes: usize) -> impl Iterator<Item = (&[u8], u64)> {
         let (mut start, mut next) = (0, 0);
         std::iter::from_fn(move || {
@@ -57,7 +57,7 @@ impl Lines {
         })
     }
 
-    /// Forgets the lines, and gives back what a flood of them took.
+    /// Clears the lines and releases excess capacity.
     fn clear(&mut self) {
         if self.bytes.capacity() > IDLE_BYTES_MAX {
             return *self = Self::EMPTY;
@@ -67,21 +67,21 @@ impl Lines {
     }
 }
 
-/// What the writer is to do.
+/// Instructions that accompany a batch of lines to the writer.
 #[derive(Debug, Default)]
 pub(super) struct Errand {
-    /// Lines that did not fit since the last one.
+    /// Lines dropped since the previous batch.
     pub(super) dropped: u64,
-    /// Whether the log file is to be opened anew, after these lines.
+    /// Whether to reopen the log file after this batch.
     pub(super) reopen: bool,
 }
 
 struct Waiting {
     lines: Lines,
-    /// The bytes of the audit lines among them.
+    /// Bytes of queued audit lines.
     audit_bytes: usize,
     errand: Errand,
-    /// Whether the writer has lines in its hands.
+    /// Whether the writer is processing a batch.
     is_writing: bool,
 }
 
@@ -91,14 +91,14 @@ impl Waiting {
     }
 }
 
-/// Lines that wait to be written. Nobody who puts one in waits for anything but a copy.
+/// Pending log lines. Producers block only for a memory copy.
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
     /// Wakes the writer.
     work: Condvar,
-    /// Wakes who waits for all to be written.
+    /// Wakes threads that wait for a flush.
     done: Condvar,
-    /// Rises for as long as somebody takes the lines.
+    /// Increases whenever the output accepts data.
     progress: AtomicU64,
 }
 
@@ -137,7 +137,7 @@ impl Queue {
         });
     }
 
-    /// Has the writer open the log file anew.
+    /// Requests that the writer reopen the log file.
     pub(super) fn reopen(&self) {
         self.change(|waiting| waiting.errand.reopen = true);
     }
@@ -152,7 +152,7 @@ impl Queue {
         }
     }
 
-    /// For the writer, which has written `lines`: waits for the next ones.
+    /// Called by the writer after writing `lines`. Waits for the next batch.
     pub(super) fn next(&self, lines: &mut Lines) -> Errand {
         lines.clear();
         let mut waiting = lock(&self.waiting);
@@ -169,12 +169,12 @@ impl Queue {
         mem::take(&mut waiting.errand)
     }
 
-    /// For the writer: somebody has taken some of the lines.
+    /// Called by the writer when the output has accepted data.
     pub(super) fn has_progressed(&self) {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Waits until all is written; no more once nobody has taken anything for as long as `patience`.
+    /// Waits until the queue is flushed, or the output has stalled for `patience`.
     pub(super) fn finish(&self, patience: Duration) {
         let mut waiting = lock(&self.waiting);
         let mut progress = self.progress.load(Ordering::Relaxed);
@@ -190,14 +190,14 @@ impl Queue {
     }
 }
 
-/// Takes one event's line.
+/// The writer for one event's line.
 pub(super) struct Line {
     queue: &'static Queue,
     level: Level,
     is_audit: bool,
 }
 
-/// Where the subscriber puts its lines in.
+/// Connects the tracing subscriber to the queue.
 pub(super) struct Entrance(pub(super) &'static Queue);
 
 impl<'a> MakeWriter<'a> for Entrance {
@@ -217,7 +217,7 @@ impl<'a> MakeWriter<'a> for Entrance {
 }
 
 impl io::Write for Line {
-    /// The subscriber gives a whole line at once.
+    /// The subscriber writes a whole line per call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         match self.is_audit {
             true => self.queue.push_audit(line),

@@ -1,4 +1,4 @@
-//! When a line was written, as it says itself.
+//! Timestamp formatting for log lines.
 
 use std::fmt;
 
@@ -8,10 +8,10 @@ use jiff::fmt::strtime::{BrokenDownTime, Config};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-/// Writes the time.
+/// The timestamp format.
 pub(super) enum Clock {
     Rfc3339,
-    /// As `strftime` has it, in local time.
+    /// A `strftime` format, in local time.
     Format(String),
 }
 
@@ -33,7 +33,7 @@ impl FormatTime for Clock {
     }
 }
 
-/// What is no conversion stays as it is written, as in C.
+/// Unknown conversion specifiers are copied verbatim, as in C.
 fn formatted(time: &Zoned, format: &str) -> String {
     let config = Config::new().lenient(true);
     let time = BrokenDownTime::from(time);

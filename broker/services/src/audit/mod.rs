@@ -1,6 +1,6 @@
-//! The broker's part of the audit: it counts refusals, and adds entries to the trail.
+//! Audit logging: aggregates rejected attempts, and appends entries to the audit trail.
 //!
-//! The trail itself is replicated state ([`broker_records::audit`]). `tally` is pure.
+//! The trail itself is replicated state ([`broker_records::audit`]). `aggregate` is pure.
 
 mod tally;
 mod task;

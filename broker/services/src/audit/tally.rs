@@ -1,4 +1,4 @@
-//! Counts refusals, so that a flood makes few entries. Pure: the caller's ticks are the time.
+//! Aggregates rejections so that a flood creates few entries. Pure: the caller supplies ticks.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use broker_records::audit::{Event, Note, cut};
 use broker_records::{Actor, Via};
 
-/// Different refusals of one kind of attempt that are told apart. Further ones share one count.
+/// Maximum distinct rejections tracked per kind of attempt. Further ones share one counter.
 const DIFFERENT_MAX: usize = 100;
 /// Ticks between two entries for the same refusal.
 const REPEAT_TICKS: u32 = 60;
@@ -44,7 +44,7 @@ pub struct Refused<'a> {
     pub reason: &'a str,
 }
 
-/// Tells refusals apart. Many clients take a new identifier for each try, so that is no part of it.
+/// The aggregation key. It omits the client ID, which many clients change on each attempt.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     name: String,
@@ -55,9 +55,9 @@ struct Key {
 
 #[derive(Debug, Default)]
 struct Count {
-    /// Refusals that are in no entry yet.
+    /// Rejections not yet written to an entry.
     untold: u64,
-    /// That of the latest one.
+    /// The client ID of the latest attempt.
     client_id: Option<String>,
     ticks_left: u32,
 }
@@ -89,7 +89,7 @@ impl Tally {
         count.client_id = client_id.map(cut);
     }
 
-    /// The notes that are due: new refusals, and repeats that have waited their time.
+    /// Returns the entries that are due: new rejections, and repeats whose interval has passed.
     pub(super) fn tick(&mut self) -> Vec<Note> {
         let mut notes = Vec::new();
         self.0.retain(|attempt, counts| {
@@ -106,7 +106,7 @@ impl Tally {
         notes
     }
 
-    /// All notes, due or not. The tally is empty afterwards.
+    /// Drains all entries, whether due or not.
     pub(super) fn take(&mut self) -> Vec<Note> {
         let notes = take(&mut self.0).into_iter().flat_map(|(attempt, counts)| {
             counts.into_iter().map(move |(key, count)| note(attempt, &key, count))

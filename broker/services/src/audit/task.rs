@@ -1,5 +1,5 @@
-//! Commits refusals and actions in batches, and erases names when their term ends. Both rest without a timer
-//! while there is nothing to do.
+//! Background tasks that commit audit entries in batches, and erase names when their retention
+//! period ends. Neither uses a timer while idle.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
@@ -19,21 +19,21 @@ use broker_process::sync::lock;
 
 /// Shortest time between two commits of either job.
 const TICK: Duration = Duration::from_secs(1);
-/// Longest wait for a term's end before the clock is read again.
+/// Maximum sleep before the clock is checked again for expired names.
 const REST_MAX: Duration = Duration::from_secs(3_600);
-/// Most actions that wait for a commit. Further ones are only logged.
+/// Maximum actions awaiting a commit. Further ones are only logged.
 const ACTIONS_MAX: usize = 256;
-/// The same look is noted again after this time.
+/// The interval after which an identical read is audited again.
 const LOOK_PAUSE: Duration = Duration::from_secs(60);
 
-/// Like the log, the tally belongs to the process.
+/// Process-wide, like the logger.
 static TALLY: Mutex<Tally> = Mutex::new(Tally::new());
 static ACTIONS: Mutex<Vec<Note>> = Mutex::new(Vec::new());
-/// The latest looks, oldest first. There are at most [`ACTIONS_MAX`].
+/// Recently audited reads, oldest first. There are at most [`ACTIONS_MAX`].
 static LOOKS: Mutex<VecDeque<(Instant, Note)>> = Mutex::new(VecDeque::new());
 static IS_NOT_EMPTY: Notify = Notify::const_new();
 
-/// Notes a refusal. Any thread may call it, and it waits for no IO.
+/// Records a rejection. Callable from any thread, and never waits for IO.
 pub fn refused(refused: Refused<'_>) {
     let mut tally = lock(&TALLY);
     if tally.is_empty() {
@@ -42,7 +42,7 @@ pub fn refused(refused: Refused<'_>) {
     tally.add(refused);
 }
 
-/// Notes an action that must not wait for a quorum. Its repeats within one tick share an entry.
+/// Records an action without waiting for a quorum. Repeats within one tick share an entry.
 pub fn acted(note: Note) {
     let (note, mut actions) = (note.bounded(), lock(&ACTIONS));
     if let Some(last) = actions.last_mut()
@@ -58,7 +58,7 @@ pub fn acted(note: Note) {
     IS_NOT_EMPTY.notify_one();
 }
 
-/// Notes a read that goes on page after page. An entry for each would push all others out of the trail.
+/// Records a paginated read once. An entry per page would evict the rest of the trail.
 pub fn looked(note: Note) {
     let mut looks = lock(&LOOKS);
     looks.retain(|(at, _)| at.elapsed() < LOOK_PAUSE);
@@ -71,7 +71,7 @@ pub fn looked(note: Note) {
     }
 }
 
-/// Commits all waiting notes, and has a name erased from them and from the trail.
+/// Commits all pending entries, and erases a name from them and from the trail.
 pub async fn erase(records: &Records, erasure: Erasure) -> Result<(), RecordsError> {
     commit(records, TrailChange { notes: take_all(), erasures: vec![erasure] }).await
 }
@@ -111,7 +111,7 @@ async fn commit_notes(meta: &MetaGroup, only_logs: bool) {
         if only_logs || *meta.is_disk_low().borrow() {
             log_unnumbered(notes);
         } else {
-            // After a failure the notes are in the log.
+            // On failure, the entries are written to the broker's log output.
             let _ = commit(&records, TrailChange { notes, ..TrailChange::default() }).await;
         }
     }
@@ -142,7 +142,7 @@ fn now_millis() -> u64 {
     Clock::start().now().0
 }
 
-/// Logs notes that get no place in the trail.
+/// Logs entries that are not stored in the trail.
 pub fn log_unnumbered(notes: Vec<Note>) {
     for note in notes {
         log(&AuditEntry { number: 0, time_millis: now_millis(), note, erasures: BTreeMap::new() });

@@ -1,4 +1,4 @@
-//! The enrolment CA: signs one kind of certificate. It needs random numbers, and is given the time.
+//! The enrolment CA, which signs client certificates. It uses randomness; time is a parameter.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use broker_tls::enrolment::{Anchors, is_authority, out_of_date};
 
-/// A certificate is valid from this many seconds before it is issued, for clocks that are behind.
+/// Certificates are backdated by this many seconds to allow for clock skew.
 const BACKDATED_SECONDS: i64 = 300;
 
 /// A CA's key. rustls reads more formats of keys than rcgen does.
@@ -77,19 +77,19 @@ pub(super) struct Issued {
 }
 
 impl Authority {
-    /// Checks the CA by a trial certificate. The error follows "the enrolment CA in FILE".
+    /// Checks the CA by signing a test certificate. The error follows "the enrolment CA in FILE".
     pub(super) fn new(pair: CertifiedKey, now: i64) -> Result<Self, String> {
-        let unreadable = || "can't be read: name a CA's certificate".to_owned();
+        let unreadable = || "cannot be read: specify a CA certificate".to_owned();
         let der = pair.cert.first().ok_or_else(unreadable)?;
         let (_, parsed) = X509Certificate::from_der(der).map_err(|_| unreadable())?;
-        // rcgen panics at an empty part of a name.
+        // rcgen panics on an empty name component.
         if parsed.subject().iter().any(|part| part.iter().next().is_none()) {
             return Err(unreadable());
         }
         if !is_authority(der) {
-            return Err("is no CA: it needs basicConstraints CA:TRUE and keyCertSign".to_owned());
+            return Err("is not a CA: it needs basicConstraints CA:TRUE and keyCertSign".to_owned());
         }
-        // One that is not valid yet is taken: the clock of its maker may be ahead.
+        // Accept a CA that is not valid yet, because its issuer's clock may be ahead.
         let not_after = parsed.validity().not_after.timestamp();
         if let Some(reason) = out_of_date(der, now).filter(|_| not_after < now) {
             return Err(format!("{reason}: renew it with the same key"));
@@ -97,21 +97,21 @@ impl Authority {
         let public = parsed.public_key().subject_public_key.data.to_vec();
         let key = CaKey::of(&pair, public).ok_or_else(unreadable)?;
         let odd_subject = || {
-            "has a subject that can't be copied into certificates: use one in which no attribute \
-             repeats"
+            "has a subject that cannot be copied into certificates: use one without repeated \
+             attributes"
                 .to_owned()
         };
         let issuer = Issuer::from_ca_cert_der(der, key).map_err(|_| odd_subject())?;
-        let anchors = Anchors::of(der).map_err(|reason| format!("can't be used: it {reason}"))?;
+        let anchors = Anchors::of(der).map_err(|reason| format!("cannot be used: it {reason}"))?;
         let authority = Self { issuer, chain: pair.cert.clone(), anchors, not_after };
         let trial = KeyPair::generate().and_then(|key| authority.issue("trial", &key, 3_600, now));
-        let trial = trial.map_err(|error| format!("can't sign: {error}"))?;
+        let trial = trial.map_err(|error| format!("cannot sign: {error}"))?;
         let is_named = X509Certificate::from_der(&trial.certificate)
             .is_ok_and(|(_, trial)| trial.issuer().as_raw() == parsed.subject().as_raw());
         if is_named { Ok(authority) } else { Err(odd_subject()) }
     }
 
-    /// Signs a client certificate, which ends no later than the CA.
+    /// Signs a client certificate that expires no later than the CA.
     pub(super) fn issue(
         &self,
         name: &str,

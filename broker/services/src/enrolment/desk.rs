@@ -1,4 +1,4 @@
-//! Answers one request: verifies, asks the registrar, signs and logs. IO: the clock and the log.
+//! Handles one EST request: verifies, authorises, signs and logs. IO: the clock and logging.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,16 +27,16 @@ use broker_tls::{TlsStore, client_name};
 
 static REFUSALS: LineLimit = LineLimit::new("more enrolments were refused");
 
-const NO_FILES: Refusal = Refusal::Unavailable("a file of its enrolment is missing or broken");
+const NO_FILES: Refusal = Refusal::Unavailable("an enrolment file is missing or invalid");
 
 /// The other end of a connection.
 pub(super) struct Peer {
     pub(super) address: IpAddr,
-    /// Its certificate and intermediates. The handshake has proved the key, and nothing else.
+    /// Its certificate and intermediates. The handshake proved only possession of the key.
     pub(super) chain: Vec<CertificateDer<'static>>,
 }
 
-/// All that an answer depends on.
+/// The state needed to handle requests.
 pub(super) struct Desk {
     config: Enrolment,
     files: Files,
@@ -82,18 +82,18 @@ impl Desk {
         Some(EnrolmentCas { issuing, trusted: trusted.unwrap_or_default() })
     }
 
-    /// Whether an answer keeps its line breaks. OpenSSL and libest need them. strongSwan can't read
+    /// Whether to wrap the response's lines. OpenSSL and libest require it. strongSwan cannot parse
     /// them, and sends no `User-Agent`.
     pub(super) fn breaks_lines(&self, has_user_agent: bool) -> bool {
         self.config.line_breaks.unwrap_or(has_user_agent)
     }
 
-    /// The body of the answer to `cacerts`.
+    /// The response body for `cacerts`.
     pub(super) fn ca_certificates(&self) -> Result<String, Refusal> {
         Ok(certs_only(&self.files.authority.value.as_ref().ok_or(NO_FILES)?.chain))
     }
 
-    /// Decides on `simpleenroll` or `simplereenroll`, and signs.
+    /// Authorises a `simpleenroll` or `simplereenroll` request, and signs the certificate.
     pub(super) fn enrol(
         &mut self,
         operation: Operation,
@@ -132,12 +132,12 @@ impl Desk {
         }
         self.registrar.allow(&grant, &name, now)?;
         let issued = authority.issue(&name, &key, self.config.lifetime_seconds, now.unix);
-        let issued = issued.map_err(|_| Refusal::Unavailable("its enrolment CA can't sign"))?;
+        let issued = issued.map_err(|_| Refusal::Unavailable("its enrolment CA cannot sign"))?;
         let chain = [std::slice::from_ref(&issued.certificate), &authority.chain].concat();
         if self.tls.names_own_user(&chain) {
             return Err(Refusal::Unavailable(
-                "a listener's client_ca trusts the enrolment CA, so a device could become any \
-                 user. Give enrolment a CA of its own",
+                "a listener's client_ca trusts the enrolment CA, so a device could impersonate any \
+                 user. Use a separate CA for enrolment",
             ));
         }
         Ok(Signed { issued, name, grant, used })
@@ -155,22 +155,20 @@ impl Desk {
             file.value.iter().flatten().any(|anchors| anchors.accept(chain, now))
         };
         let refused = |reason: &str| Ok(Shown::Refused(reason.to_owned()));
-        let kind: fn(Arc<str>) -> Shown = if authority.anchors.accept(chain, now)
-            || accepts(previous)
-        {
-            Shown::Enrolled
-        } else if accepts(factory) {
-            Shown::Factory
-        } else if let Some(reason) = out_of_date(leaf, now) {
-            return refused(&reason);
-        } else if previous.value.is_none() || factory.value.is_none() {
-            return Err(NO_FILES);
-        } else {
-            return refused(
-                "is not from a CA that is trusted here, or is revoked, or its CA has no current \
-                 revocation list",
-            );
-        };
+        let kind: fn(Arc<str>) -> Shown =
+            if authority.anchors.accept(chain, now) || accepts(previous) {
+                Shown::Enrolled
+            } else if accepts(factory) {
+                Shown::Factory
+            } else if let Some(reason) = out_of_date(leaf, now) {
+                return refused(&reason);
+            } else if previous.value.is_none() || factory.value.is_none() {
+                return Err(NO_FILES);
+            } else {
+                return refused(
+                    "is not from a trusted CA, or is revoked, or its CA has no current CRL",
+                );
+            };
         let listed = self.tls.revoked().listed();
         if listed.refuses(chain) {
             return refused("is revoked");
@@ -185,7 +183,7 @@ impl Desk {
     }
 }
 
-/// A certificate that no device has yet.
+/// A signed certificate not yet returned to the device.
 pub(super) struct Signed {
     issued: Issued,
     name: Arc<str>,
@@ -194,7 +192,7 @@ pub(super) struct Signed {
 }
 
 impl Signed {
-    /// The body of the answer, once a single-use token is spent on all brokers.
+    /// Returns the response body, after committing the use of any single-use token.
     pub(super) async fn hand_out(self, peer: &Peer) -> Result<String, Refusal> {
         let Self { issued, name, grant, used } = self;
         if let Some(used) = used {
@@ -224,7 +222,7 @@ impl Signed {
 
 /// Counts and logs a refused request for a certificate.
 pub(super) fn note_refusal(peer: &Peer, refusal: &Refusal) {
-    // Many clients first ask without their token, and wait for the challenge.
+    // Many clients send their token only after an authentication challenge.
     if *refusal == Refusal::NoCredentials {
         return;
     }
@@ -236,6 +234,6 @@ pub(super) fn note_refusal(peer: &Peer, refusal: &Refusal) {
     if REFUSALS.allows_one() {
         let certificate = peer.chain.first().and_then(client_name);
         let (address, certificate) = (peer.address, certificate.as_deref());
-        tracing::warn!(%address, certificate, reason = %refusal, "an enrolment is refused");
+        tracing::warn!(%address, certificate, reason = %refusal, "enrolment refused");
     }
 }

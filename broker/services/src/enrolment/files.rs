@@ -1,5 +1,5 @@
-//! The files of enrolment, read again when they change. A broken file leaves the last good one in
-//! force. IO: files only.
+//! Loads the enrolment files, and reloads them on change. If a file is invalid, its last valid
+//! version stays active. IO: files only.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +25,7 @@ pub enum EnrolmentFileError {
     Authority {
         /// Its certificate.
         path: PathBuf,
-        /// Why, and what to do.
+        /// The cause and its remedy.
         reason: String,
     },
     /// The token file.
@@ -33,21 +33,21 @@ pub enum EnrolmentFileError {
     Tokens {
         /// The file.
         path: PathBuf,
-        /// Why, and what to do.
+        /// The cause and its remedy.
         reason: String,
     },
 }
 
-/// Reads some files. It is given what is in use of them.
+/// Loads a value from files, given the value currently in use.
 type Read<T> = fn(&Enrolment, &TlsStore, Option<&T>) -> Result<T, EnrolmentFileError>;
 
-/// What some files hold.
+/// A value loaded from watched files.
 pub(super) struct Watched<T> {
     /// `None`: the files were never usable.
     pub(super) value: Option<T>,
     paths: Vec<PathBuf>,
     read: Read<T>,
-    /// The files at the last reading, and at the last look.
+    /// The files' fingerprints at the last load and at the last poll.
     marks: (Mark, Mark),
     error: Option<ReloadError>,
 }
@@ -60,10 +60,10 @@ impl<T> Watched<T> {
     }
 }
 
-/// The part of [`Watched`] that is the same for every content.
+/// The type-independent interface of [`Watched`].
 trait Reload {
     fn read(&mut self, config: &Enrolment, tls: &TlsStore) -> Result<(), EnrolmentFileError>;
-    /// Whether the files have changed and then stood still: a pair is written one after the other.
+    /// Whether the files have changed and since settled, as a pair is not written atomically.
     fn is_due(&mut self) -> bool;
     fn error(&self) -> Option<&ReloadError>;
 }
@@ -133,19 +133,19 @@ impl Files {
         Ok(files)
     }
 
-    /// Reads what has changed.
+    /// Reloads the files that have changed.
     pub(super) fn reload(&mut self, config: &Enrolment, tls: &TlsStore) {
         for watched in self.all() {
             if watched.is_due() {
                 match watched.read(config, tls) {
-                    Ok(()) => tracing::info!("changed files of enrolment are in use"),
+                    Ok(()) => tracing::info!("reloaded the enrolment files"),
                     Err(error) => tell(&error),
                 }
             }
         }
     }
 
-    /// Why the newest files are not in force.
+    /// Why the latest files could not be applied.
     pub(super) fn error(&self) -> Option<ReloadError> {
         let anchors = || self.factory.error().or_else(|| self.previous.error());
         self.authority.error().or_else(|| self.tokens.error()).or_else(anchors).cloned()
@@ -158,7 +158,7 @@ impl Files {
 
 fn tell(error: &EnrolmentFileError) {
     let error = Chain(error).to_string();
-    tracing::error!(error, "a file of enrolment is refused, the old one stays in use");
+    tracing::error!(error, "cannot reload an enrolment file; the previous one stays in use");
 }
 
 fn authority(config: &Enrolment, tls: &TlsStore) -> Result<Authority, EnrolmentFileError> {

@@ -1,4 +1,4 @@
-//! The paths, headers and bodies of EST. Spec: RFC 7030 sections 3.2 and 4.
+//! The HTTP interface of EST. Spec: RFC 7030 sections 3.2 and 4.
 
 use std::sync::Mutex;
 
@@ -15,7 +15,7 @@ use super::refusal::Refusal;
 use super::registrar::Operation;
 use broker_process::sync::lock;
 
-/// Longest body. A request for an RSA key of 8,192 bits has 3 KiB.
+/// Maximum body size. A request for an 8,192-bit RSA key is 3 KiB.
 const BODY_BYTES_MAX: usize = 16 * 1024;
 /// This much of a longer body is read and dropped. Closing a socket with unread bytes resets it,
 /// and the client would not see the answer.
@@ -48,7 +48,7 @@ pub(super) async fn answer(
         "cacerts" if is_get => {
             lock(desk).ca_certificates().map(|body| certificates(CERTIFICATES, body))
         }
-        // The CA wants no attributes.
+        // The CA requires no attributes.
         "csrattrs" if is_get => Ok(response(StatusCode::NO_CONTENT, String::new())),
         "simpleenroll" if is_post => enrol(Operation::Enrol).await,
         "simplereenroll" if is_post => enrol(Operation::Reenrol).await,
@@ -79,7 +79,8 @@ async fn read(mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     while length <= DROPPED_BYTES_MAX
         && let Some(frame) = body.frame().await
     {
-        let frame = frame.map_err(|_| Refusal::BadRequest("the body is cut off: send it again"))?;
+        let frame =
+            frame.map_err(|_| Refusal::BadRequest("the body is truncated: send it again"))?;
         let data = frame.into_data().unwrap_or_default();
         length += data.len();
         if length <= BODY_BYTES_MAX {

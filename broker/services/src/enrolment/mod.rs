@@ -1,7 +1,7 @@
-//! Enrolment over Secure Transport (EST, RFC 7030): devices get and renew their own certificates.
+//! Enrolment over Secure Transport (EST, RFC 7030): devices obtain and renew certificates.
 //!
-//! Layer: beside the admin API, on a thread of its own. `registrar`, `tokens`, `rate`, `request`
-//! and `pkcs7` are pure. `desk` answers one request with them, and `serve` owns the sockets.
+//! Layer: beside the admin API, on its own thread. `registrar`, `tokens`, `request` and `pkcs7` are
+//! pure. `handler` uses them to process a request, and `serve` owns the sockets.
 
 mod authority;
 mod desk;

@@ -1,4 +1,4 @@
-//! The answers of EST: certificates in a CMS message without signers. Pure.
+//! Encodes EST responses as certificates-only CMS messages. Pure.
 //!
 //! Spec: RFC 7030 section 4.1.3, RFC 5652 section 5.1.
 
@@ -18,7 +18,7 @@ const DATA: [u8; 9] = [0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 0x01, 0x07, 0x01];
 /// 1.2.840.113549.1.7.2.
 const SIGNED_DATA: [u8; 9] = [0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 0x01, 0x07, 0x02];
 
-/// The bytes of a line of 64 characters. OpenSSL reads no long lines by default.
+/// Input bytes per 64-character line. OpenSSL rejects long lines by default.
 const LINE_BYTES: usize = 48;
 
 /// The message in base64.

@@ -1,18 +1,18 @@
-//! Why a device gets no certificate, in words for the person who set it up. Pure.
+//! Enrolment errors, with their HTTP statuses and user-facing messages. Pure.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-/// When a device should ask again after trouble on the broker's side.
+/// The retry delay suggested after a broker-side failure.
 const UNAVAILABLE_RETRY: Duration = Duration::from_secs(10);
 
-/// A request that is refused.
+/// Why a request is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The path is not served.
     #[error("this port serves cacerts, simpleenroll and simplereenroll below /.well-known/est/")]
     NotFound,
-    /// The path takes this other method.
+    /// The path requires this HTTP method.
     #[error("use {0} for this path")]
     Method(&'static str),
     /// The body has more than this many bytes.
@@ -28,45 +28,47 @@ pub enum Refusal {
     )]
     NoCredentials,
     /// The token is not in the file.
-    #[error("the token is not known: check it, or ask for a new one")]
+    #[error("unknown token: check it, or request a new one")]
     UnknownToken,
     /// The token has expired.
     #[error("the token has expired: ask for a new one")]
     ExpiredToken,
-    /// The token enrols only one device, and has done so.
-    #[error("the token works only once, and has been used: ask for a new one")]
+    /// The single-use token has already been used.
+    #[error("the single-use token has already been used: ask for a new one")]
     SpentToken,
-    /// The key of the request is on the list.
-    #[error("the key of this request is revoked: make a new key, and a request for it")]
+    /// The request's key is revoked.
+    #[error("the key of this request is revoked: generate a new key and certificate request")]
     RevokedKey,
-    /// The client certificate is refused, for a reason that follows its name.
+    /// The client certificate is rejected. The text follows "the client certificate".
     #[error(
         "the client certificate {0}: use simpleenroll with a token or a valid factory certificate"
     )]
     Certificate(String),
     /// Re-enrolment came without a certificate of the enrolment CA.
-    #[error("simplereenroll needs the certificate that is to be renewed as the client certificate")]
+    #[error("simplereenroll requires the certificate being renewed as the client certificate")]
     NotEnrolled,
-    /// The client certificate has this other name.
-    #[error("the client certificate may ask only for its own name: use the common name {0:?}")]
+    /// The requested name differs from this name in the client certificate.
+    #[error("the client certificate may request only its own name: use the common name {0:?}")]
     NotOwnName(Arc<str>),
-    /// The token is bound to this other pattern.
-    #[error("the token may ask only for {0:?}: use such a common name")]
+    /// The requested name does not match this pattern of the token.
+    #[error("the token is valid only for {0:?}: use a matching common name")]
     NotTokenName(Arc<str>),
     /// No pattern of the configuration matches the name.
-    #[error("this name is not issued here: use one that the enrolment's list of names allows")]
+    #[error("this common name is not allowed: use one that matches the configured enrolment names")]
     NameNotAllowed,
-    /// The name has had its certificates for now.
-    #[error("this name has had too many certificates: keep the last one, or try again later")]
+    /// The per-name rate limit is reached.
+    #[error(
+        "too many certificates were issued for this name: keep the last one, or try again later"
+    )]
     NameLimit(Duration),
     /// The address has sent too many wrong tokens.
-    #[error("too many wrong tokens came from this address: try again later")]
+    #[error("too many invalid tokens from this address: try again later")]
     AddressLimit(Duration),
-    /// The broker signs as fast as it may.
+    /// The broker's signing rate limit is reached.
     #[error("many devices are enrolling: try again later")]
     Busy(Duration),
     /// The broker can't issue, for this reason.
-    #[error("this broker can't issue certificates now: {0}")]
+    #[error("this broker cannot issue certificates now: {0}")]
     Unavailable(&'static str),
 }
 

@@ -1,4 +1,4 @@
-//! Who may ask for which name, and how often. Pure.
+//! Authenticates, authorises and rate limits enrolment requests. Pure.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,16 +11,16 @@ use super::tokens::Tokens;
 use crate::network::network_of;
 use crate::rate_limit::RateLimit;
 
-/// A moment on both clocks.
+/// The current wall-clock and monotonic time.
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
     /// Unix seconds, for the dates of tokens and certificates.
     pub unix: i64,
-    /// The time since any fixed moment, for the limits. It never goes back.
+    /// Monotonic time, for rate limits.
     pub steady: Duration,
 }
 
-/// What a device asks for. Spec: RFC 7030 section 4.2.
+/// The requested EST operation. Spec: RFC 7030 section 4.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     /// `simpleenroll`.
@@ -32,34 +32,34 @@ pub enum Operation {
 /// The client certificate of a connection, after its verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shown {
-    /// There is none.
+    /// No certificate was presented.
     Nothing,
     /// A valid certificate of a factory CA, with this name.
     Factory(Arc<str>),
     /// A valid certificate of the enrolment CA, with this name.
     Enrolled(Arc<str>),
-    /// Any other one, with the reason in words that follow "the client certificate".
+    /// An invalid certificate. The text follows "the client certificate".
     Refused(String),
 }
 
 /// A device and its credentials.
 pub struct Applicant<'a> {
-    /// Where it connects from.
+    /// The source address.
     pub address: IpAddr,
     /// The token that it sends.
     pub token: Option<&'a [u8]>,
-    /// The certificate that it shows.
+    /// The certificate that it presents.
     pub certificate: Shown,
 }
 
-/// What a device has proved.
+/// A device's verified credential.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Grant {
     /// It has a token.
     Token {
         /// The token's line in the file.
         line: usize,
-        /// The pattern of the names that the token may ask for.
+        /// The pattern of the names that the token allows.
         names: Arc<str>,
         /// The token's SHA-256, if it enrols only one device.
         single_use: Option<[u8; 32]>,
@@ -70,7 +70,7 @@ pub enum Grant {
     Renewal(Arc<str>),
 }
 
-/// Decides on requests, and remembers what the limits need.
+/// Authorises requests, and holds the rate limit state.
 pub struct Registrar {
     names: Vec<String>,
     by_name: RateLimit<Arc<str>>,
@@ -91,8 +91,8 @@ impl Registrar {
         }
     }
 
-    /// Checks the credentials. A valid certificate comes before a token, and no limit of its address
-    /// holds it up: devices behind one gateway must be able to renew while one of them misbehaves.
+    /// Checks the credentials. A valid certificate takes priority over a token and bypasses the
+    /// address limit, so devices behind one gateway can renew while another misbehaves.
     ///
     /// # Errors
     /// The credentials are missing or wrong, or the address has sent too many wrong tokens.
@@ -155,14 +155,14 @@ impl Registrar {
         Ok(())
     }
 
-    /// How many names and addresses the limits remember; at most 100,000 of each.
+    /// The number of names and addresses tracked for rate limits; at most 100,000 of each.
     #[must_use]
     pub fn remembered(&self) -> usize {
         self.by_name.keys() + self.failures.keys()
     }
 }
 
-/// Whether the whole name fits a pattern in which `*` stands for any text.
+/// Whether the whole name matches a pattern in which `*` is a wildcard.
 fn matches(pattern: &str, name: &str) -> bool {
     let Some((head, tail)) = pattern.split_once('*') else { return pattern == name };
     let (middle, end) = tail.rsplit_once('*').unwrap_or(("", tail));

@@ -1,4 +1,4 @@
-//! What metrics and the status say of enrolment. Like the log, it belongs to the process.
+//! Process-wide enrolment statistics for metrics and the status.
 
 use std::sync::Mutex;
 
@@ -8,30 +8,30 @@ use broker_process::sync::lock;
 
 static REPORT: Mutex<Option<Report>> = Mutex::new(None);
 
-/// The requests since the start, and the state of the files.
+/// Request counts since startup, and the state of the files.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
     /// Certificates for a token or a factory certificate.
     pub enrolled: u64,
-    /// Certificates for a certificate of the enrolment CA.
+    /// Certificates renewed.
     pub renewed: u64,
     /// Requests that were malformed or not allowed.
     pub refused: u64,
-    /// Requests beyond a limit.
+    /// Requests that were rate limited.
     pub limited: u64,
     /// Requests that found the broker unable to issue.
     pub unavailable: u64,
-    /// The names and addresses that the limits remember.
+    /// The names and addresses tracked for rate limits.
     pub remembered: u64,
-    /// The end of the CA in Unix seconds; 0 without one.
+    /// The CA's expiry in Unix seconds; 0 without a CA.
     pub ca_not_after: u64,
-    /// The CAs in force.
+    /// The active CAs.
     pub cas: Option<EnrolmentCas>,
-    /// Why the newest files are not in force.
+    /// Why the latest files could not be applied.
     pub reload_error: Option<ReloadError>,
 }
 
-/// `None`: enrolment is off.
+/// The current statistics; `None` if enrolment is disabled.
 pub fn report() -> Option<Report> {
     lock(&REPORT).clone()
 }

@@ -1,4 +1,4 @@
-//! Reads a certificate request (PKCS #10). Only its public key and its common name are taken. Pure.
+//! Parses a PKCS #10 certificate request, using only its public key and common name. Pure.
 
 use std::sync::Arc;
 
@@ -17,29 +17,29 @@ use super::refusal::Refusal;
 const NAME_CHARACTERS_MAX: usize = 64;
 
 const NO_REQUEST: Refusal = Refusal::BadRequest(
-    "the body is no PKCS #10 certificate request: send the output of `openssl req -new`, as PEM or \
-     as base64 of DER",
+    "the body is not a PKCS #10 certificate request: send the output of `openssl req -new`, as PEM \
+     or base64-encoded DER",
 );
 const NOT_BASE64: Refusal = Refusal::BadRequest(
     "the body is not base64: send the output of `openssl req -new -outform DER | base64`",
 );
 const PRIVATE_KEY: Refusal = Refusal::BadRequest(
-    "the body holds a private key, which must stay on the device: make a new key, and send only \
-     the certificate request",
+    "the body contains a private key, which must stay on the device: generate a new key, and send \
+     only the certificate request",
 );
 const NOT_PROVED: Refusal = Refusal::BadRequest(
-    "the request's signature can't be verified: sign it with its own key, by SHA-256, SHA-384 or \
+    "cannot verify the request's signature: sign it with its own key, using SHA-256, SHA-384 or \
      SHA-512. The key must be RSA of 2048 to 8192 bits, ECDSA on P-256 or P-384, or Ed25519",
 );
 const NO_NAME: Refusal = Refusal::BadRequest(
-    "the request's subject needs exactly one common name, as by `-subj /CN=pump-17`",
+    "the request's subject needs exactly one common name, as in `-subj /CN=pump-17`",
 );
 const BAD_NAME: Refusal = Refusal::BadRequest(
     "the common name needs 1 to 64 characters, without + # / * or control characters, without a \
      space at either end and without $ at the start",
 );
 
-/// A request whose sender has the private key.
+/// A request with verified proof of possession of the private key.
 pub(super) struct Request {
     pub(super) name: Arc<str>,
     pub(super) key: SubjectPublicKeyInfo,
@@ -64,8 +64,8 @@ impl Request {
     }
 }
 
-/// The name becomes `%u` in topics. There, `+ # /` would turn off the rules, Deny rules too, and a
-/// leading `$` would reach the broker's own topics.
+/// The name replaces `%u` in ACL topics, where `+ # /` would disable the rule, even a Deny rule,
+/// and a leading `$` would reach the broker's own topics.
 fn is_usable(name: &str) -> bool {
     (1..=NAME_CHARACTERS_MAX).contains(&name.chars().count())
         && name.trim() == name

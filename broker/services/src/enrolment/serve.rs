@@ -1,6 +1,6 @@
-//! The port of enrolment and its thread. IO.
+//! The enrolment listener and its thread. IO.
 //!
-//! Handshakes and signatures run on that one thread, so they take at most one core and delay no worker.
+//! Handshakes and signing run on that thread, so they use at most one core and delay no worker.
 
 use std::convert::Infallible;
 use std::io;
@@ -27,12 +27,12 @@ use broker_process::sync::lock;
 use broker_tls::enrolment::server_config;
 use broker_tls::{TlsStore, WATCH_INTERVAL};
 
-/// Longest life of a connection, which carries one request.
+/// The maximum lifetime of a connection, which carries one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// While all places are taken, a connection of this age loses its place to a new one. A small
-/// device on a mobile network needs several seconds for its handshake.
+/// At the connection limit, a connection this old is evicted for a new one. A small device on a
+/// mobile network needs several seconds for its handshake.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest head of a request.
+/// Maximum size of the request headers.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// Why the endpoint cannot be opened.
@@ -53,10 +53,10 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Reads the files and binds the port; `None`: enrolment is off.
+    /// Loads the files and binds the port; `None` if enrolment is disabled.
     ///
     /// # Errors
-    /// The port can't be bound, or a broker that stands alone can't use a file.
+    /// The port cannot be bound, or a stand-alone broker cannot use a file.
     pub fn open(broker: &Config, tls: &TlsStore) -> Result<Option<Self>, EndpointError> {
         let Some(config) = broker.enrolment.clone() else { return Ok(None) };
         let files =
@@ -67,11 +67,11 @@ impl Endpoint {
         Ok(Some(Self { config, is_tls13_only, files, socket }))
     }
 
-    /// Starts the thread. It and a task of `tasks` end together. Gives the port's address.
-    /// Without `records`, single-use tokens are refused.
+    /// Starts the thread, tied to a task in `tasks`, and returns the bound address. Without
+    /// `records`, single-use tokens are rejected.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// The thread cannot be spawned.
     pub fn start(
         self,
         tasks: &mut JoinSet<()>,
@@ -91,12 +91,12 @@ impl Endpoint {
             }
         };
         let address = side_thread::start(tasks, "enrolment", self.socket, serve)?;
-        tracing::info!(%address, "enrolment is served");
+        tracing::info!(%address, "serving enrolment");
         Ok(address)
     }
 }
 
-/// What the connections share.
+/// The state shared by all connections.
 struct Shared {
     desk: Mutex<Desk>,
     tls: Arc<TlsStore>,
@@ -135,7 +135,7 @@ async fn connection(socket: TcpStream, address: IpAddr, shared: Arc<Shared>) -> 
         let (shared, peer) = (Arc::clone(&shared), Arc::clone(&peer));
         async move { Ok::<_, Infallible>(answer(&shared.desk, &peer, request).await) }
     });
-    // Small clients compare the names of headers exactly.
+    // Some embedded clients treat header names as case-sensitive.
     let served = http1::Builder::new()
         .keep_alive(false)
         .title_case_headers(true)

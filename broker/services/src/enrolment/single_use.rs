@@ -1,4 +1,4 @@
-//! Uses up a single-use token, for all brokers. IO: one commit.
+//! Marks a single-use token as spent across the cluster. IO: one commit.
 
 use broker_cluster::records::{Records, RecordsError};
 use broker_policy::{Edit, Policy, Record};
@@ -7,7 +7,7 @@ use broker_revocation::SpentToken;
 
 use super::refusal::Refusal;
 
-const NOT_RECORDED: Refusal = Refusal::Unavailable("the use of the token can't be recorded");
+const NOT_RECORDED: Refusal = Refusal::Unavailable("the token's use cannot be recorded");
 const LEVEL_TOO_LOW: Refusal = Refusal::Unavailable(
     "single-use tokens need feature level 4. Finish the upgrade of all brokers",
 );
@@ -19,13 +19,13 @@ pub(super) struct Use {
 }
 
 impl Use {
-    /// Refuses a token that this broker knows as spent, before that costs a signature or a commit.
+    /// Rejects a token already known to be spent, before any signing or commit.
     pub(super) fn begin(records: Option<&Records>, token: SpentToken) -> Result<Self, Refusal> {
         let used = Self { records: records.ok_or(NOT_RECORDED)?.clone(), token };
         used.plan(&used.records.current()).map(|_| used)
     }
 
-    /// Of several uses at the same time, on any brokers, one succeeds.
+    /// Commits the use. Only one of several concurrent uses succeeds, across all brokers.
     pub(super) async fn commit(self) -> Result<(), Refusal> {
         let plan = |policy: &Policy| match self.plan(policy) {
             Ok(edit) => (edit, Ok(())),

@@ -1,4 +1,4 @@
-//! The tokens in force. Pure.
+//! The active enrolment tokens. Pure.
 
 use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
@@ -32,11 +32,11 @@ impl Hash for TokenDigest {
     }
 }
 
-/// What a token allows.
+/// A token's permissions.
 pub(super) struct Token {
     /// Its line in the file.
     pub(super) line: usize,
-    /// The pattern of the names that it may ask for.
+    /// The pattern of the names that it allows.
     pub(super) names: Arc<str>,
     /// The first Unix second at which it is no longer valid.
     pub(super) expires_at: Option<i64>,
@@ -66,8 +66,7 @@ impl Tokens {
         Ok(Self(tokens.collect()))
     }
 
-    /// An empty token is none, even if the file has its digest: a script with an unset variable
-    /// writes that one.
+    /// An empty token never matches: a script with an unset variable may have written its digest.
     pub(super) fn find(&self, token: &[u8]) -> Option<&Token> {
         self.0.get(&TokenDigest::of(token)).filter(|_| !token.is_empty())
     }

@@ -17,13 +17,13 @@ use tokio::net::{TcpListener, TcpStream};
 
 pub use permits::{RequestPermit, RequestPermits};
 
-/// Longest TLS handshake.
+/// The TLS handshake timeout.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Longest wait for the request headers of an unauthenticated client.
 pub const OPEN_HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause after the system had no file descriptor left.
+/// The backoff after running out of file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why a connection ended.

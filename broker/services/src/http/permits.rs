@@ -1,4 +1,4 @@
-//! Permits for connections that nothing is known of: the newest keep theirs.
+//! Limits unauthenticated connections by evicting the oldest.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 
 use super::ConnectionError;
 
-/// At most so many connections; where one more comes, the oldest has to go. So whoever opens many
-/// and leaves them can't keep others out.
+/// A connection limit at which a new connection evicts the oldest, so that idle connections cannot
+/// lock other clients out.
 pub struct RequestPermits {
     max: usize,
     /// Oldest first, with the end of their grace periods. Dropping a sender revokes the permit.
@@ -22,12 +22,12 @@ pub struct RequestPermits {
 }
 
 impl RequestPermits {
-    /// Room for `max` connections, at least one.
+    /// Allows `max` connections, and at least one.
     pub const fn new(max: usize) -> Self {
         Self { max, taken: Mutex::new(VecDeque::new()) }
     }
 
-    /// A place, if need be the one of the oldest connection.
+    /// Takes a permit, evicting the oldest connection if necessary.
     pub fn take(&self) -> RequestPermit {
         self.take_protected(Duration::ZERO)
     }
@@ -60,7 +60,7 @@ impl RequestPermits {
     }
 }
 
-/// A connection's place, until it is dropped.
+/// A connection's permit, released on drop.
 pub struct RequestPermit(oneshot::Receiver<Infallible>);
 
 impl RequestPermit {

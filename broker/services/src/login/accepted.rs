@@ -1,4 +1,4 @@
-//! Checks a connected outside user again and again.
+//! Periodically revalidates the login of a connected external user.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use super::topics::TopicChecks;
 use super::unix_time;
 use broker_tls::OutsideCertificate;
 
-/// What a login rests on.
+/// The basis on which a login was accepted.
 pub(super) enum Evidence {
-    /// A source's answer, cached under `login`. `again` holds a credential only if the source needs it.
+    /// A provider's response, cached under `login`. `again` holds a credential only if needed.
     Answer { remote: Arc<Remote>, login: Key, again: Query },
     /// A certificate.
     Certificate(Box<OutsideCertificate>),
 }
 
-/// An accepted outside user. It lives as long as the connection.
+/// An external user's accepted login. It lives as long as the connection.
 pub struct Login {
     source: Arc<Source>,
     lease: Lease,
@@ -42,17 +42,17 @@ impl Login {
         Self { source: Arc::clone(source), lease, evidence }
     }
 
-    /// The user name for the session, outside any realm.
+    /// The session's username, without a realm.
     pub const fn stored_name(&self) -> &Arc<str> {
         &self.lease.user().stored_name
     }
 
-    /// Where the rights are that the source gives.
+    /// How the identity provider supplies this user's permissions.
     pub const fn rights(&self) -> &Rights {
         &self.lease.user().rights
     }
 
-    /// The way to ask about topics, if the source decides about this user's.
+    /// The per-topic authoriser, if the identity provider authorises this user's topics.
     pub fn topic_checks(&self, client_id: &str) -> Option<TopicChecks> {
         let (Evidence::Answer { remote, again, .. }, Rights::Remote) =
             (&self.evidence, self.rights())
@@ -66,7 +66,7 @@ impl Login {
         })
     }
 
-    /// Waits until the connection must end, or until `otherwise` says so.
+    /// Waits until the login becomes invalid, or until `otherwise` completes.
     pub async fn ended(&mut self, otherwise: impl Future<Output = LoginEnd>) -> LoginEnd {
         let end = tokio::select! {
             end = self.lapsed() => end,
@@ -94,7 +94,7 @@ impl Login {
             Evidence::Answer { remote, login, again } => {
                 let reply = remote.ask(again, self.lease.confirmed_at() + 1).await;
                 let asked_at = reply.asked_at;
-                // The client comes back at once, and must not meet the answer that let it in.
+                // The client reconnects immediately, and must not hit the stale cached response.
                 self.lease
                     .renew(clock.now().0, reply)
                     .inspect_err(|_| remote.invalidate(*login, asked_at))

@@ -1,4 +1,4 @@
-//! Gives outside users a share of the password threads.
+//! Limits external users to a share of the password hashing threads.
 
 use std::sync::Arc;
 
@@ -8,8 +8,8 @@ use zeroize::Zeroizing;
 
 use super::PasswordPool;
 
-/// Outside users wait here, so that the pool's queue stays short for the broker's own users. Each
-/// waiter is a connection, and leaves at the connect time-out.
+/// External users wait here, which keeps the pool's queue short for built-in users. Each waiter is
+/// a connection, bounded by the connect timeout.
 pub(super) struct Hashes {
     pool: Arc<PasswordPool>,
     turns: Semaphore,
@@ -20,7 +20,8 @@ impl Hashes {
         Self { turns: Semaphore::new(2 * pool.threads()), pool }
     }
 
-    /// Whether the password fits; `None`: the pool is full. `is_wrong` says whether it has failed lately.
+    /// Whether the password matches; `None` if the pool is full. `is_wrong` reports a recent
+    /// failure.
     pub(super) async fn verify(
         &self,
         hash: &PasswordHash,
@@ -38,7 +39,7 @@ impl Hashes {
             return Some(fits);
         }
         let _turn = self.turns.acquire().await.ok()?;
-        // Another client of the same user may have had its turn meanwhile.
+        // Another client of the same user may have verified it meanwhile.
         if let Some(fits) = known() {
             return Some(fits);
         }

@@ -1,7 +1,7 @@
-//! Logins by sources of identity, and the threads that verify passwords.
+//! Authentication through identity providers, and the password verification threads.
 //!
-//! Layer: below the workers and the admin API. IO; `broker_logins` makes the decisions. A worker reads
-//! the cache itself. Requests run on the thread `login`, which exists only if a source needs it.
+//! Layer: below the workers and the admin API. IO; `broker_logins` makes the decisions. Workers
+//! read the cache directly. Requests run on the `login` thread, which starts only if needed.
 
 mod accepted;
 mod hashes;
@@ -35,31 +35,31 @@ pub use source::SourceReading;
 pub use start::LoginError;
 pub use topics::TopicChecks;
 
-/// The broker's sources of identity, in their order. The default has none.
+/// The broker's identity providers, in order. The default has none.
 #[derive(Default)]
 pub struct Logins {
     sources: Vec<Arc<Source>>,
-    /// `None`: the broker stands alone, so no older broker reads its sessions.
+    /// `None` on a stand-alone broker, whose sessions no older broker reads.
     feature_level: Option<watch::Receiver<u16>>,
 }
 
 impl Logins {
-    /// Whether a source checks passwords or tokens for this listener.
+    /// Whether a provider checks passwords or tokens for this listener.
     pub fn serves(&self, listener: ListenerId) -> bool {
         self.sources.iter().any(|source| source.remote_for(listener).is_some())
     }
 
-    /// Whether any User Name may be a token, because a service takes tokens of any form there.
+    /// Whether any username may be a token, because a provider accepts opaque tokens there.
     pub fn takes_any_name_as_token(&self) -> bool {
         self.configs().any(|source| {
             matches!(&source.kind, SourceKind::Jwt(jwt) if jwt.trusts_service() && jwt.token_from == TokenFrom::Username)
         })
     }
 
-    /// Asks the listener's sources in order. Cancel-safe.
+    /// Queries the listener's providers in order. Cancel-safe.
     ///
     /// # Errors
-    /// The refusal. It is `UnknownUser` if no source knows the client.
+    /// The rejection, which is `UnknownUser` if no provider has the user.
     pub async fn by_password(
         &self,
         listener: ListenerId,
@@ -92,7 +92,7 @@ impl Logins {
     /// Accepts the holder of a verified certificate.
     ///
     /// # Errors
-    /// The name is unusable, or the cluster is not ready for outside users.
+    /// The name is invalid, or the cluster does not support external users yet.
     pub fn by_certificate(
         &self,
         certificate: Box<OutsideCertificate>,
@@ -123,11 +123,11 @@ impl Logins {
         Err(RefusalReason::SourceUnavailable)
     }
 
-    /// Finds the stored name of a user without a credential, to explain its rights. A source that needs
-    /// a credential knows only this broker's connected and cached users.
+    /// Looks up a user's stored name without a credential, to explain its permissions. If a
+    /// provider requires a credential, only this broker's connected and cached users are found.
     ///
     /// # Errors
-    /// The refusal and its source; `None` if no source knows the user.
+    /// The rejection and its provider; `None` if no provider has the user.
     pub async fn look_up(
         &self,
         question: &Question,
@@ -153,7 +153,7 @@ impl Logins {
         Err(refusal)
     }
 
-    /// The configuration of each source.
+    /// The configuration of each provider.
     pub fn configs(&self) -> impl Iterator<Item = &broker_config::Source> {
         self.sources.iter().map(|source| &*source.config)
     }
@@ -168,7 +168,7 @@ impl Logins {
         names
     }
 
-    /// Drops all that the caches hold about this user.
+    /// Evicts this user from all caches.
     pub fn forget(&self, name: &str) {
         self.sources
             .iter()
@@ -176,7 +176,7 @@ impl Logins {
             .for_each(|remote| remote.forget(name));
     }
 
-    /// The sources whose latest question has failed, each with the cause.
+    /// The providers whose latest request failed, each with the cause.
     pub fn failing(&self) -> BTreeMap<String, String> {
         let sources = self.sources.iter();
         sources
@@ -184,7 +184,7 @@ impl Logins {
             .collect()
     }
 
-    /// The numbers of each source.
+    /// The statistics of each provider.
     pub fn read(&self) -> Vec<(&str, SourceReading)> {
         self.sources.iter().map(|source| (source.config.name.as_str(), source.read())).collect()
     }

@@ -1,8 +1,8 @@
-//! Verifies costly passwords on threads of their own, and remembers which ones were right.
+//! Verifies slow password hashes on a thread pool, and caches successes.
 //!
-//! What is remembered is a keyed hash over the record's hash and the password, under a secret that
-//! the process draws at its start and never shows: it proves nothing outside this process, and a
-//! changed record has another hash, so that an old success is never found again.
+//! A cache entry is a keyed hash of the stored hash and the password. The key is random and never
+//! leaves the process, so entries are useless elsewhere. Changing a password changes the stored
+//! hash, which invalidates its entries.
 
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
@@ -17,26 +17,26 @@ use zeroize::Zeroizing;
 
 use broker_process::sync::lock;
 
-/// Verifications that wait for a thread; at some 50 ms each, this is what a client may wait for.
+/// Maximum queued verifications. At about 50 ms each, this bounds a client's wait.
 pub const VERIFICATIONS_MAX: usize = 256;
 
-/// Successes remembered in one generation; there are two.
+/// Maximum cached successes in each of the two generations.
 const REMEMBERED_MAX: usize = 50_000;
 
 /// Why no verification took place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordPoolError {
-    /// As many verifications wait as may.
-    #[error("too many passwords wait for verification")]
+    /// The verification queue is full.
+    #[error("the password verification queue is full")]
     Busy,
-    /// The threads are gone: the process ends.
+    /// The threads have stopped because the process is exiting.
     #[error("the password pool has stopped")]
     Stopped,
 }
 
 type Fingerprint = [u8; 32];
 
-/// The threads and the memory, shared by all workers.
+/// The verification threads and the cache, shared by all workers.
 pub struct PasswordPool {
     jobs: SyncSender<Job>,
     threads: usize,
@@ -57,8 +57,8 @@ struct Job {
     reply: oneshot::Sender<bool>,
 }
 
-/// Successes in two generations: the older one is forgotten when the newer one is full, and what
-/// is used moves to the newer one.
+/// A two-generation cache. The older generation is dropped when the newer one is full, and hits are
+/// promoted to the newer one.
 #[derive(Default)]
 struct Remembered {
     newer: HashSet<Fingerprint>,
@@ -89,10 +89,10 @@ impl PasswordPool {
     /// Starts `threads` threads.
     ///
     /// # Errors
-    /// The system gives no random bytes or no thread.
+    /// Random bytes are unavailable, or a thread cannot be spawned.
     pub fn start(threads: usize) -> std::io::Result<Self> {
         let secret = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new())
-            .map_err(|_| std::io::Error::other("the system gives no random bytes"))?;
+            .map_err(|_| std::io::Error::other("cannot generate random bytes"))?;
         let (jobs, queue) = sync_channel(VERIFICATIONS_MAX);
         let queue = Arc::new(Mutex::new(queue));
         let remembered = Arc::new(Mutex::new(Remembered::default()));
@@ -110,14 +110,14 @@ impl PasswordPool {
         self.threads
     }
 
-    /// Whether this password was found right for this hash before.
+    /// Whether this password is cached as matching this hash.
     #[must_use]
     pub fn remembers(&self, hash: &PasswordHash, password: &[u8]) -> bool {
         let fingerprint = self.fingerprint(hash, password);
         lock(&self.remembered).contains(&fingerprint)
     }
 
-    /// Verifies on another thread. Dropping the receiver gives the answer up, not the work.
+    /// Verifies on another thread. Dropping the receiver does not cancel the work.
     ///
     /// # Errors
     /// [`PasswordPoolError`]: nothing was started.
@@ -138,7 +138,7 @@ impl PasswordPool {
     fn fingerprint(&self, hash: &PasswordHash, password: &[u8]) -> Fingerprint {
         let text = hash.as_str().as_bytes();
         let mut context = hmac::Context::with_key(&self.secret);
-        // The length keeps one pair of texts from reading like another.
+        // The length prefix makes the concatenation unambiguous.
         context.update(&(text.len() as u64).to_be_bytes());
         context.update(text);
         context.update(password);
@@ -156,7 +156,7 @@ fn verify_all(queue: &Mutex<Receiver<Job>>, remembered: &Mutex<Remembered>) {
         if job.reply.is_closed() {
             continue;
         }
-        // A panic costs this verification alone: the client is refused, the thread goes on.
+        // A panic fails only this verification: the client is rejected and the thread survives.
         let verify = || job.hash.verify(&job.password);
         let Ok(is_right) = std::panic::catch_unwind(AssertUnwindSafe(verify)) else {
             tracing::error!("verifying a password panicked: this is a bug, please report it");

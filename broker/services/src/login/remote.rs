@@ -1,4 +1,4 @@
-//! Carries out what the scheduler of one source decides.
+//! Sends requests to one identity provider, as directed by its scheduler.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,17 +20,17 @@ use broker_process::sync::lock;
 use broker_process::telemetry::LineLimit;
 use broker_process::vital;
 
-/// A cause may quote a server, and it goes into the status.
+/// Limits error texts, which may quote a server and appear in the status.
 const CAUSE_CHARS_MAX: usize = 400;
 
-static FAILED: LineLimit = LineLimit::new("sources of identity failed more often");
-static UNUSABLE: LineLimit = LineLimit::new("more entries of sources of identity were unusable");
+static FAILED: LineLimit = LineLimit::new("more identity provider requests failed");
+static UNUSABLE: LineLimit = LineLimit::new("more identity provider entries were unusable");
 
-/// What all sources with a driver have in common.
+/// The state shared by all providers that have a driver.
 pub(super) struct Shared {
     pub(super) clock: Clock,
     pub(super) thread: Handle,
-    /// The secret of the caches' keys.
+    /// The secret used to derive cache keys.
     pub(super) secret: [u8; 64],
     pub(super) hashes: Hashes,
 }
@@ -51,16 +51,16 @@ impl Waiter for Asker {
 /// A driver behind its cache, limits and circuit breaker.
 pub(super) struct Remote {
     config: Arc<Source>,
-    /// A password file may ask a web service too, and the log must not blame the file alone.
+    /// The name in logs, which also covers a web service that a password file delegates to.
     logged_name: String,
     driver: Arc<Driver>,
     keys: Keys,
     scheduler: Mutex<Scheduler<Asker>>,
-    /// The cause, if the latest question has failed.
+    /// The cause, if the latest request failed.
     failure: Mutex<Option<String>>,
     shared: Arc<Shared>,
-    /// The same driver for questions about topics. A cache, a queue and a breaker of their own keep
-    /// busy clients from getting in the way of logins.
+    /// The same driver for topic authorisation, with its own cache, queue and circuit breaker so
+    /// that busy clients cannot delay logins.
     pub(super) topics: Option<Arc<Self>>,
 }
 
@@ -87,7 +87,7 @@ impl Remote {
         with(driver.decides_topics().then(|| with(None)))
     }
 
-    /// The question that names a client who is in: by its token, or else by its `name`.
+    /// Builds a query that identifies a connected client by its token, or else by `name`.
     pub(super) fn client(&self, login: &Question, name: &str, client_id: &str) -> Question {
         let named = match self.driver.traits().proof {
             Proof::Token => login.clone(),
@@ -100,7 +100,7 @@ impl Remote {
         self.keys.access(client, action, topic)
     }
 
-    /// `None`: the client can't be one of this source.
+    /// `None` if the client cannot belong to this provider.
     pub(super) fn login_query(&self, question: &Question) -> Option<Query> {
         self.driver.concerns(question).then(|| self.keys.login(question))?
     }
@@ -113,7 +113,7 @@ impl Remote {
     pub(super) async fn log_in(self: &Arc<Self>, query: &Query, password: &[u8]) -> Reply {
         let began = self.now();
         let reply = self.ask(query, 0).await;
-        // An answer that has expired in the cache says nothing about a new login.
+        // An expired cached response does not apply to a new login.
         let expired_for = match &reply.finding {
             Finding::User(User { expires_at: Some(end), .. }) => {
                 unix_time().checked_sub(Duration::from_secs(*end))
@@ -121,7 +121,7 @@ impl Remote {
             _ => None,
         };
         let reply = self.verify(reply, password).await;
-        // A cached hash may predate a new password. It refuses no longer than a refusal is kept.
+        // A cached hash may predate a password change, so it rejects only for `refusal_cache`.
         let kept = self.config.refusal_cache.min(expired_for.unwrap_or(Duration::MAX));
         let kept = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
         let since = began.saturating_sub(kept);
@@ -149,7 +149,7 @@ impl Remote {
         Reply { finding, ..reply }
     }
 
-    /// What the source, or else its cache, knows about a user. It proves nothing.
+    /// Looks up a user in the provider, or else in its cache, without authenticating.
     pub(super) async fn look_up(self: &Arc<Self>, question: &Question) -> Finding {
         unless_expired(match self.look_up_query(question) {
             Some(query) => self.ask(&query, 0).await.finding,
@@ -157,7 +157,7 @@ impl Remote {
         })
     }
 
-    /// The reply from the cache if its question left at `since` or later, or else from the source.
+    /// Returns a cached reply requested at or after `since`, or else queries the provider.
     pub(super) async fn ask(self: &Arc<Self>, query: &Query, since: u64) -> Reply {
         let now = self.now();
         let reply = {
@@ -188,7 +188,7 @@ impl Remote {
         let (timeout, asked) =
             (self.config.timeout, self.driver.ask(question, unix_time().as_secs()));
         tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| {
-            Answer::Unavailable(format!("no answer within {} ms", timeout.as_millis()))
+            Answer::Unavailable(format!("no response within {} ms", timeout.as_millis()))
         })
     }
 
@@ -217,21 +217,21 @@ impl Remote {
             Answer::Refused(refusal) => return Finding::Refused(refusal.into()),
             Answer::Unavailable(error) => {
                 if FAILED.allows_one() {
-                    tracing::warn!(source, error, "a source of identity has failed");
+                    tracing::warn!(source, error, "an identity provider request failed");
                 }
                 return Finding::Unavailable;
             }
         };
         user.map(Finding::User).unwrap_or_else(|error| {
             if UNUSABLE.allows_one() {
-                // A token may stand in the place of the name.
+                // The username may be a token.
                 let username =
                     self.driver.traits().proof.can_look_up().then_some(&*question.username);
                 tracing::warn!(
                     source,
                     username,
                     error,
-                    "a source of identity has an unusable entry"
+                    "an identity provider returned an unusable entry"
                 );
             }
             Finding::Refused(RefusalReason::UnusableIdentity)
@@ -248,9 +248,9 @@ impl Remote {
         let source = self.logged_name.as_str();
         match (was_open, is_open) {
             (false, true) => {
-                tracing::error!(source, "a source of identity is down: its circuit breaker is open")
+                tracing::error!(source, "an identity provider is down: its circuit breaker is open")
             }
-            (true, false) => tracing::info!(source, "a source of identity answers again"),
+            (true, false) => tracing::info!(source, "an identity provider has recovered"),
             _ => {}
         }
     }

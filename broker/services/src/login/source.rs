@@ -1,4 +1,4 @@
-//! One source of identity at run time: its listeners, its connected users and its numbers.
+//! The runtime state of one identity provider: listeners, connected users and statistics.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use super::remote::Remote;
 use broker_cluster::threads::{Clock, ListenerId};
 use broker_process::sync::lock;
 
-/// The numbers of one source.
+/// The statistics of one identity provider.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SourceReading {
     /// Accepted logins.
@@ -30,7 +30,7 @@ pub(super) struct Source {
     pub(super) clock: Clock,
     /// `None` for certificates, which TLS verifies.
     pub(super) remote: Option<Arc<Remote>>,
-    /// By listener: whether it asks this source.
+    /// Whether each listener uses this provider.
     listeners: Vec<bool>,
     /// The number of connections by stored user name.
     connections: Mutex<HashMap<Arc<str>, u32>>,

@@ -1,4 +1,4 @@
-//! Sets up the sources of a configuration, and starts the thread `login`.
+//! Sets up the configured identity providers, and starts the `login` thread.
 
 use std::io;
 use std::sync::Arc;
@@ -15,24 +15,24 @@ use super::source::Source;
 use super::{Logins, PasswordPool};
 use broker_cluster::threads::Clock;
 
-/// Why the sources of identity can't be used.
+/// Why the identity providers cannot be started.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
-    /// A source's settings don't work.
-    #[error("set up the source of identity {name:?}")]
+    /// A provider's settings are invalid.
+    #[error("cannot set up the identity provider {name:?}")]
     Setup {
-        /// The source's name.
+        /// The provider's name.
         name: String,
-        /// Why.
+        /// The cause.
         source: SetupError,
     },
-    /// The system gives no thread or no random bytes.
-    #[error("start the thread login")]
+    /// The thread cannot be spawned, or random bytes are unavailable.
+    #[error("cannot start the login thread")]
     Thread(#[from] io::Error),
 }
 
 impl Logins {
-    /// Sets up the sources. It contacts none, so a source that is down does not delay the start.
+    /// Sets up the providers without contacting them, so an outage does not delay startup.
     ///
     /// # Errors
     /// [`LoginError`].
@@ -66,7 +66,7 @@ fn start_thread(clock: Clock, passwords: &Arc<PasswordPool>) -> io::Result<Arc<S
     let mut secret = [0; 64];
     SystemRandom::new()
         .fill(&mut secret)
-        .map_err(|_| io::Error::other("the system gives no random bytes"))?;
+        .map_err(|_| io::Error::other("cannot generate random bytes"))?;
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let thread = runtime.handle().clone();
     std::thread::Builder::new()

@@ -1,4 +1,4 @@
-//! Asks a source about the topics of one connected client.
+//! Queries an identity provider to authorise the topics of one connected client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use tokio::time::{sleep, sleep_until, timeout};
 use super::remote::Remote;
 use super::source::Source;
 
-/// How many of the source's time-outs a client waits for one answer.
+/// How long a client waits for a decision, as a multiple of the provider's timeout.
 const TIMEOUTS_MAX: u32 = 3;
-/// Failures in a row, each while the source answers about [`PROBE`], that count as a refusal.
+/// Consecutive failures that count as a denial if [`PROBE`] queries succeed meanwhile.
 const LONE_FAILURES_MAX: u32 = 3;
-/// The topic that tests a source. Any answer will do, and grants nothing.
+/// The topic used to check a provider's health. Any response counts, and grants nothing.
 const PROBE: &str = "dunlin/probe";
 /// The time between a failure and the next attempt.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The time between two questions about a will, where answers are not kept.
+/// The interval for reauthorising a will when responses are not cached.
 const UNCACHED: Duration = Duration::from_secs(60);
 
-/// The way to the answers about one client.
+/// The per-topic authoriser of one client.
 pub struct TopicChecks {
     pub(super) source: Arc<Source>,
     pub(super) remote: Arc<Remote>,
@@ -32,10 +32,10 @@ pub struct TopicChecks {
 }
 
 impl TopicChecks {
-    /// Asks the cache, and then the source until it answers.
+    /// Checks the cache, and then queries the provider until it responds.
     ///
     /// # Errors
-    /// The connection must end. A refusal in place of an answer would lose a message.
+    /// The connection must close, because treating an outage as a denial would lose a message.
     pub async fn decide(&self, action: Action, topic: Box<str>) -> Result<TopicAnswer, LoginEnd> {
         let config = &self.source.config;
         let reply = timeout(config.timeout * TIMEOUTS_MAX, self.insist(action, &topic)).await;
@@ -49,9 +49,9 @@ impl TopicChecks {
         Ok(TopicAnswer { topic, is_allowed, until })
     }
 
-    /// Asks until there is an answer. After each failure, a question about another topic shows whether
-    /// the source works. A topic that keeps failing while it does is refused, or it would block its
-    /// client for good. Those answers also keep the circuit breaker closed.
+    /// Retries until the provider responds, and probes its health after each failure. A topic that
+    /// keeps failing on a healthy provider is denied, or it would block its client forever.
+    /// Successful probes also keep the circuit breaker closed.
     async fn insist(&self, action: Action, topic: &str) -> Reply {
         let [query, probe] =
             [topic, PROBE].map(|topic| self.remote.access_query(&self.client, action, topic));
@@ -73,7 +73,7 @@ impl TopicChecks {
         }
     }
 
-    /// Asks about the topic of a will whenever its answer ends, until the connection must end.
+    /// Reauthorises a will's topic whenever the decision expires, until the connection must close.
     pub async fn will_refused(&self, mut answer: TopicAnswer) -> LoginEnd {
         while answer.is_allowed {
             match self.source.config.cache.is_zero() {

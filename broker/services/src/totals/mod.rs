@@ -1,9 +1,8 @@
-//! What all brokers of a cluster together do and hold: each tells its peers its own numbers at an
-//! interval, and adds up what it has heard.
+//! Cluster-wide statistics: each broker periodically sends its counters to its peers, and sums the
+//! ones that it receives.
 //!
-//! Layer: above links and workers, below `$SYS` and metrics. One small frame to each peer at each
-//! interval; a broker that stands alone sends none. Numbers of a peer that is silent are left out
-//! again after [`STALE_AFTER`].
+//! Layer: above links and workers, below `$SYS` and metrics. It sends one small frame per peer and
+//! interval, and none when stand-alone. A silent peer is excluded after [`STALE_AFTER`].
 
 mod wire;
 
@@ -21,22 +20,22 @@ use broker_process::sync::lock;
 
 pub use wire::NodeTotals;
 
-/// Between two tellings.
+/// The interval between reports.
 pub const TELL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a peer has told counts for as long: three tellings may be lost.
+/// How long a peer's report stays valid. Three reports may be lost.
 pub const STALE_AFTER: Duration = Duration::from_secs(20);
 
-/// What all brokers that are heard do and hold together, and how many those are.
+/// The summed statistics of all reporting brokers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClusterTotals {
-    /// Brokers whose numbers are in, this one included.
+    /// The number of reporting brokers, including this one.
     pub nodes: u64,
     /// The sums.
     pub sum: NodeTotals,
 }
 
-/// The numbers of the brokers of a cluster, as this one knows them. A clone shares them.
+/// This broker's view of all brokers' statistics. Clones share the data.
 #[derive(Clone)]
 pub struct Totals {
     workers: Arc<[WorkerHandle]>,
@@ -44,7 +43,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Knows this broker's workers, and what peers tell over `links`, which have not been started.
+    /// Collects from the local workers and from peers. `links` must not be started yet.
     #[must_use]
     pub fn new(workers: Arc<[WorkerHandle]>, links: &Links) -> Self {
         let heard = Arc::<Mutex<Heard>>::default();
@@ -52,21 +51,21 @@ impl Totals {
         Self { workers, heard }
     }
 
-    /// This broker's own numbers now.
+    /// This broker's current statistics.
     #[must_use]
     pub fn own(&self) -> NodeTotals {
         let workers = self.workers.iter().map(|worker| worker.counters.read().engine);
         workers.fold(NodeTotals::default(), |sum, worker| sum.plus(&NodeTotals::of(&worker)))
     }
 
-    /// The numbers of all brokers that are heard.
+    /// The summed statistics of all reporting brokers.
     #[must_use]
     pub fn cluster(&self) -> ClusterTotals {
         lock(&self.heard).with(self.own(), Instant::now())
     }
 }
 
-/// Tells the peers, at once and then at each interval, for as long as it is polled.
+/// Reports to the peers immediately and then periodically, until dropped.
 pub async fn run(totals: Totals, links: Links) {
     let mut ticks = interval(TELL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -74,13 +73,13 @@ pub async fn run(totals: Totals, links: Links) {
         ticks.tick().await;
         let body = totals.own().encode();
         for node in links.live() {
-            // Whom it does not reach hears the next one, or is not heard of either.
+            // A lost report is replaced by the next one.
             let _ = links.send_droppable(node, FrameKind::TOTALS, &body);
         }
     }
 }
 
-/// What peers have told, and when.
+/// Each peer's latest report and its arrival time.
 #[derive(Debug, Default)]
 struct Heard(BTreeMap<NodeId, (NodeTotals, Instant)>);
 
@@ -95,7 +94,7 @@ impl Heard {
     }
 }
 
-/// Listens to the peers.
+/// Receives the peers' reports.
 struct Ear(Arc<Mutex<Heard>>);
 
 impl PeerHandler for Ear {

@@ -1,34 +1,34 @@
-//! A broker's numbers as they travel: a version, then the numbers in order. Pure.
+//! The wire format of a broker's statistics: a version, then the fields in order. Pure.
 
 use broker_core::engine::Counters;
 use bytes::{Buf, BufMut};
 
-/// Numbers are added at the end; whoever knows fewer reads those that it knows.
+/// New fields are appended, and older brokers ignore them.
 const VERSION: u8 = 1;
 
-/// Numbers in a frame of this version.
+/// The number of fields in this version.
 const NUMBERS: usize = 13;
 
-/// What one broker does and holds. Counts are since the start of its process.
+/// One broker's statistics. Counters start with its process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeTotals {
     /// Sessions whose clients are connected.
     pub clients_connected: u64,
-    /// Sessions of its workers: those of connected clients, and those that are not durable.
+    /// Sessions on its workers: all connected ones, and offline in-memory ones.
     pub sessions: u64,
-    /// Subscriptions of them, shared ones included.
+    /// Subscriptions of those sessions, including shared ones.
     pub subscriptions: u64,
     /// Shared Subscriptions among them.
     pub shared_subscriptions: u64,
-    /// Messages that wait in sessions that are not durable.
+    /// Messages queued in in-memory sessions.
     pub queued_messages: u64,
-    /// Their bytes.
+    /// The size of the queued messages.
     pub queued_bytes: u64,
     /// PUBLISH packets received.
     pub publishes_received: u64,
     /// PUBLISH packets sent.
     pub publishes_sent: u64,
-    /// Messages dropped for want of room.
+    /// Messages dropped for lack of capacity.
     pub dropped: u64,
     /// Bytes of payload received.
     pub payload_bytes_received: u64,
@@ -41,7 +41,7 @@ pub struct NodeTotals {
 }
 
 impl NodeTotals {
-    /// What one worker's counters say.
+    /// Extracts the statistics from one worker's counters.
     #[must_use]
     pub fn of(counters: &Counters) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl NodeTotals {
         sum
     }
 
-    /// The numbers as a frame's body.
+    /// Encodes the statistics as a frame body.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut body = Vec::with_capacity(1 + 8 * NUMBERS);
@@ -81,7 +81,7 @@ impl NodeTotals {
         body
     }
 
-    /// Reads what [`Self::encode`] wrote, here or in a later version; `None` for anything else.
+    /// Decodes the output of [`Self::encode`] from this or a later version; `None` if invalid.
     #[must_use]
     pub fn decode(mut body: &[u8]) -> Option<Self> {
         let version = body.try_get_u8().ok()?;
@@ -92,7 +92,7 @@ impl NodeTotals {
         (version >= VERSION).then_some(totals)
     }
 
-    /// The numbers in the order in which they travel.
+    /// The fields in wire order.
     const fn fields(&mut self) -> [&mut u64; NUMBERS] {
         [
             &mut self.clients_connected,

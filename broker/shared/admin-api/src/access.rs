@@ -1,9 +1,9 @@
-//! The question whether a user may do something with a topic.
+//! Authorisation checks: whether a user may perform an action on a topic.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// An action that rules allow or deny.
+/// An action that ACLs allow or deny.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessAction {
@@ -15,61 +15,61 @@ pub enum AccessAction {
     Subscribe,
     /// Unsubscribing from a Topic Filter.
     Unsubscribe,
-    /// Reading the past of a stream, with a Topic Filter or a Topic Name.
+    /// Replaying a stream, by Topic Filter or Topic Name.
     Replay,
 }
 
-/// Asks the policy in force. It changes nothing.
+/// A read-only authorisation check against the active policy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccessRequest {
-    /// The user; `None` for an anonymous client.
+    /// The user; `null` for an anonymous client.
     pub username: Option<String>,
-    /// The Client Identifier, which `%c` stands for.
+    /// The client ID, substituted for `%c`.
     pub client_id: String,
     /// The action.
     pub action: AccessAction,
     /// The Topic Name or Topic Filter.
     pub topic: String,
-    /// Assumes that this source accepts the user with these groups. Without it the broker looks the
-    /// user up.
+    /// Assumes that this identity provider accepts the user with these groups. If omitted, the
+    /// broker looks the user up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assume: Option<OutsideIdentity>,
 }
 
-/// A user's source of identity and groups.
+/// An external user's identity provider and groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OutsideIdentity {
-    /// The source's name.
+    /// The identity provider's name.
     pub source: String,
     /// The groups.
     #[serde(default)]
     pub groups: Vec<String>,
 }
 
-/// The answer to an [`AccessRequest`]. `E` is `broker_policy::Explanation`.
+/// The result of an authorisation check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "AccessDecision")]
 pub struct AccessDecision<E> {
-    /// The policy revision that was asked.
+    /// The policy revision that was evaluated.
     pub revision: String,
-    /// The reason why the client can't connect at all, in words.
+    /// Why the client cannot connect, if it cannot.
     pub refusal: Option<String>,
-    /// The decision of the rules.
+    /// The ACL decision and its reason.
     pub explanation: E,
-    /// The source that knows or refuses the user; `None` for own and unknown users.
+    /// The provider that accepts or rejects the user; unset for built-in and unknown users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<OutsideIdentity>,
-    /// The decision of the rules in words; empty from an older broker.
+    /// The decision as human-readable text; empty from older brokers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub sentence: String,
-    /// Where the deciding role comes from; `None` if no stored role decides.
+    /// The source of the deciding role; unset if no stored role decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<crate::RecordSource>,
 }
 
 impl AccessRequest {
-    /// Asks who a user is and whether it can log in. Any action does for that.
+    /// A request that checks a user's identity and login. Its action is arbitrary.
     #[must_use]
     pub fn login_of(name: &str) -> Self {
         let (username, client_id) = (Some(name.to_owned()), name.to_owned());
@@ -84,27 +84,28 @@ impl AccessRequest {
 }
 
 impl<E> AccessDecision<E> {
-    /// Puts the decision that counts first. Only the broker that has seen a token knows its user.
+    /// Sorts the authoritative decision first. Only a broker that has seen a token can resolve its
+    /// user.
     pub fn rank(of_brokers: &mut [Self]) {
         of_brokers.sort_by_key(|one| (one.identity.is_none(), one.refusal.is_some()));
     }
 
-    /// The login of the outside user `name`; `None` if no source knows it.
+    /// Diagnoses the login of the external user `name`; `None` if no provider has that user.
     pub fn login(self, name: &str) -> Option<LoginDiagnosis> {
         let (object, waits) = (format!("user/{name}"), self.refusal.is_some());
         Some(LoginDiagnosis { object, waits, identity: self.identity?, refusal: self.refusal })
     }
 }
 
-/// Whether an outside user can log in, and why not.
+/// Whether an external user can log in and, if not, why.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LoginDiagnosis {
     /// The user, as `user/anna`.
     pub object: String,
-    /// Whether it is refused.
+    /// Whether the login is rejected.
     pub waits: bool,
-    /// Its source and groups.
+    /// The user's identity provider and groups.
     pub identity: OutsideIdentity,
-    /// The reason why it is refused, in words.
+    /// Why the login is rejected.
     pub refusal: Option<String>,
 }

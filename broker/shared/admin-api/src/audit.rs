@@ -1,47 +1,47 @@
-//! The audit trail.
+//! Queries and entries of the audit trail.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The query of [`crate::path::AUDIT`].
+/// Query parameters of `GET /v1/audit`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct AuditQuery {
-    /// The oldest entries with a higher number. Without it, the latest entries.
+    /// Returns the entries after this sequence number. If omitted, returns the latest entries.
     pub after: Option<u64>,
-    /// Only entries of this time or later, in Unix seconds.
+    /// Only entries at or after this time, in Unix seconds.
     pub since: Option<i64>,
-    /// Only entries that hold this name as a whole word.
+    /// Only entries that contain this name as a whole word.
     pub name: Option<String>,
-    /// Only refusals, or only the other entries.
+    /// If true, only rejected attempts; if false, only other entries.
     pub refused: Option<bool>,
-    /// Most entries: 1 to [`Self::LIMIT_MAX`], which is the default.
+    /// Maximum number of entries: 1 to 500, default 500.
     pub limit: Option<usize>,
 }
 
 impl AuditQuery {
-    /// Most entries of one answer.
+    /// Maximum entries per response.
     pub const LIMIT_MAX: usize = 500;
 }
 
-/// The answer to an [`AuditQuery`].
+/// A page of audit entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditPage {
-    /// The oldest first.
+    /// The entries, oldest first.
     pub entries: Vec<AuditLine>,
     /// The `after` of the next query.
     pub next: u64,
-    /// Matching entries that the limit left out.
+    /// The number of matching entries beyond the limit.
     pub more: u64,
-    /// Entries between `after` and `next`, matching or not, that only the log has by now.
+    /// Entries between `after` and `next`, matching or not, that remain only in the log output.
     pub missed: u64,
 }
 
-/// One entry of the trail.
+/// An audit entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditLine {
-    /// Counts the entries of the cluster from 1.
+    /// The cluster-wide sequence number, starting at 1.
     pub number: u64,
     /// Unix seconds.
     pub time: i64,
@@ -49,20 +49,20 @@ pub struct AuditLine {
     pub event: String,
     /// `object`, `control`, `file`, `admin-api`, `mqtt` or `broker`.
     pub via: String,
-    /// The name of the actor. After a refused login, it is the name that the client claimed.
+    /// The actor's name. For a rejected login, the username that the client presented.
     pub actor: String,
     /// The actor's IP address.
     pub address: Option<String>,
     /// The actor's Client Identifier.
     pub client_id: Option<String>,
-    /// The kind of the record, or of the refused attempt.
+    /// The kind of record, or of rejected attempt.
     pub kind: String,
-    /// The name of the record, or the topic, command or route that was refused.
+    /// The record's name, or the rejected topic, command or route.
     pub subject: String,
-    /// The object or file that the record comes from.
+    /// The resource or file that defines the record.
     pub origin: String,
-    /// The difference, or the reason of the refusal.
+    /// A description of the change, or the reason for the rejection.
     pub detail: String,
-    /// The number of times that it happened.
+    /// The number of occurrences.
     pub count: u64,
 }

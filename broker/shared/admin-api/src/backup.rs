@@ -1,34 +1,33 @@
-//! A backup: the whole state of a cluster as of one log entry.
+//! Backup and restore types. A backup is the replicated state at one Raft log index.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Member;
 
-/// What stands in front of a backup.
+/// The metadata at the start of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupHeader {
-    /// The cluster whose state it is.
+    /// The ID of the source cluster.
     pub cluster_id: String,
-    /// The broker that wrote it.
+    /// The broker that wrote the backup.
     pub written_by: String,
-    /// Its version.
+    /// That broker's version.
     pub broker_version: String,
-    /// When, Unix seconds.
+    /// The creation time, in Unix seconds.
     pub created_at: i64,
-    /// The last log entry whose effect the state holds.
+    /// The index of the last Raft log entry included.
     pub log_index: u64,
     /// The term of that entry.
     pub log_term: u64,
-    /// Whether there are secrets in it; always true: hashes of passwords, the cluster's secret, and
-    /// messages.
+    /// Always true: a backup contains password hashes, the cluster secret and messages.
     pub contains_secrets: bool,
 }
 
-/// Answer to `POST /v1/cluster/restore`: the cluster is founded from a backup.
+/// Response to `POST /v1/cluster/restore`: the cluster was bootstrapped from a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restored {
-    /// What was restored.
+    /// The header of the restored backup.
     pub backup: BackupHeader,
     /// Log index of the new membership.
     pub membership_log_index: u64,

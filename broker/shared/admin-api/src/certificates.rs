@@ -1,17 +1,17 @@
-//! The certificates in use, and the revoked ones.
+//! Listings of certificates in use and of revoked certificates.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a certificate says of itself. `POST /v1/revocations` revokes a client's by the entry
-/// `{"serial": serial, "issuer": issuer_id, "expires_at": not_after}`.
+/// A certificate's main fields. To revoke a client certificate, send the entry `{"serial": serial,
+/// "issuer": issuer_id, "expires_at": not_after}` to `POST /v1/revocations`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateSummary {
-    /// Whom it names, such as `CN=pump-7,O=Plant`. A long name is cut.
+    /// The subject, such as `CN=pump-7,O=Plant`. Long names are truncated.
     pub subject: String,
-    /// Who has signed it, in the same form.
+    /// The issuer, in the same format.
     pub issuer: String,
-    /// The issuer as the list of revoked certificates names it: 16 hexadecimal digits.
+    /// The issuer's ID in the revocation list: 16 hexadecimal digits.
     pub issuer_id: String,
     /// The serial number in hexadecimal.
     pub serial: String,
@@ -19,21 +19,21 @@ pub struct CertificateSummary {
     pub not_before: i64,
     /// The end of its validity, Unix seconds.
     pub not_after: i64,
-    /// Whether the cluster's list, or another CA's, names it.
+    /// Whether the cluster's revocation list or an external CA's CRL contains it.
     pub is_revoked: bool,
 }
 
-/// What a broker uses a certificate for.
+/// How a broker uses a certificate.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum CertificateRole {
-    /// The broker shows it to clients or to other brokers.
+    /// Presented by the broker to clients or peers.
     Broker,
-    /// It is a CA's, which the broker trusts or has in its own chain.
+    /// A CA certificate that the broker trusts or includes in its chain.
     Authority,
-    /// A connected client has shown it.
+    /// Presented by a connected client.
     Client,
 }
 
@@ -41,25 +41,25 @@ pub enum CertificateRole {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CertificateQuery {
-    /// A part of the client identifier, the file or the serial number, or of one value in the
-    /// subject or issuer, such as the common name.
+    /// A substring of the client ID, file name, serial number, or a subject or issuer attribute
+    /// such as the common name.
     pub search: String,
     /// Only certificates with this role.
     pub role: Option<CertificateRole>,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub after: Option<String>,
-    /// Most rows: 1 to 1,000, by default 100.
+    /// Maximum number of rows: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
-/// A page of certificates, the soonest expiry first.
+/// A page of certificates, earliest expiry first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateList {
     /// The rows.
     pub certificates: Vec<CertificateRow>,
     /// Whether further rows follow.
     pub more: bool,
-    /// The `after` of the next page; `None` on the last one.
+    /// The `after` of the next page; `null` on the last one.
     pub next: Option<String>,
 }
 
@@ -69,13 +69,13 @@ pub struct CertificateRow {
     /// The certificate.
     #[serde(flatten)]
     pub certificate: CertificateSummary,
-    /// What it is used for. Only a client's can be revoked.
+    /// How the certificate is used. Only client certificates can be revoked.
     pub role: CertificateRole,
-    /// The broker that uses it, or that has the client's connection.
+    /// The broker that uses the certificate, or that the client is connected to.
     pub broker: String,
-    /// The client that has shown it. An identifier above 1,024 bytes is cut.
+    /// The ID of the client that presented it, truncated to 1,024 bytes.
     pub client_id: Option<String>,
-    /// The broker's file or folder that holds it.
+    /// The file or directory that the broker loaded it from.
     pub file: Option<String>,
 }
 
@@ -83,22 +83,22 @@ pub struct CertificateRow {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RevocationQuery {
-    /// A part of the serial number or of the issuer's identifier. Case and colons don't matter.
+    /// A substring of the serial number or issuer ID. Case and colons are ignored.
     pub search: String,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub after: Option<String>,
-    /// Most rows: 1 to 1,000, by default 100.
+    /// Maximum number of rows: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
-/// A page of the cluster's list of revoked certificates, in the order in which it is stored.
+/// A page of the cluster's revocation list, in storage order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RevocationPage {
     /// The rows.
     pub revocations: Vec<RevocationRow>,
     /// Whether further rows follow.
     pub more: bool,
-    /// The `after` of the next page; `None` on the last one.
+    /// The `after` of the next page; `null` on the last one.
     pub next: Option<String>,
 }
 
@@ -107,16 +107,16 @@ pub struct RevocationPage {
 pub struct RevocationRow {
     /// The serial number in hexadecimal, or the identifier of a key.
     pub serial: String,
-    /// The issuer's identifier; `None` for a key, and for an entry that holds for every issuer.
+    /// The issuer ID; `null` for a key, or if the entry applies to all issuers.
     pub issuer_id: Option<String>,
-    /// Whether it is a key, which gets no further certificate by enrolment.
+    /// Whether the entry revokes a key, which can then no longer enrol.
     pub is_key: bool,
-    /// Whether it comes from the cluster's spec.
+    /// Whether the entry is declared in the cluster's spec.
     pub is_declared: bool,
     /// The reason's name in RFC 5280, such as `keyCompromise`.
     pub reason: String,
-    /// When it was revoked, Unix seconds; `None` for a declared entry.
+    /// When it was revoked, Unix seconds; `null` for a declared entry.
     pub revoked_at: Option<i64>,
-    /// The end of the certificate's validity, Unix seconds; `None` if the entry stays for ever.
+    /// The certificate's expiry, in Unix seconds; `null` if the entry is permanent.
     pub expires_at: Option<i64>,
 }

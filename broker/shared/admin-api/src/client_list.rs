@@ -1,5 +1,5 @@
-//! Lists of clients. A broker fills a page from its sessions, and a caller fills one from the
-//! brokers' pages.
+//! Paginated client listings. Each broker builds a page from its sessions, and the caller merges
+//! those pages.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -12,51 +12,51 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClientSummary, ListedClient};
 
-/// Most bytes of Client Identifiers and user names in a page. JSON may need six times as many, and
-/// a page must fit into one frame between brokers.
+/// Maximum bytes of client IDs and usernames per page. JSON escaping can multiply this by six, and
+/// a page must fit in one peer frame.
 const TEXT_BYTES_MAX: usize = 1 << 20;
-/// Sessions that one step of a listing looks at. Other work has its turn between two steps.
+/// Sessions scanned per batch. Other work runs between batches.
 const STEP_WORK: usize = 2_048;
-/// So many bytes of text count as a further session.
+/// Bytes of text that count as one extra session towards a batch.
 const TEXT_BYTES_PER_WORK: usize = 256;
-/// Sessions that are fetched from memory together.
+/// Sessions that are prefetched together.
 const BATCH: usize = 64;
 
-/// The order of a list. The Client Identifier decides among equals.
+/// The sort order. Ties are broken by client ID.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientOrder {
-    /// By Client Identifier alone.
+    /// By client ID only.
     #[default]
     Id,
     /// The longest queue first.
     Queue,
     /// The most dropped messages first.
     Drops,
-    /// The oldest waiting message first.
+    /// The oldest queued message first.
     Delay,
 }
 
-/// Selects and orders sessions.
+/// Filters and sorts sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientQuery {
-    /// Text that the Client Identifier, the user name or the address contains.
+    /// A substring of the client ID, username or address.
     pub search: Option<String>,
-    /// The exact user name.
+    /// The exact username.
     pub username: Option<String>,
-    /// Only connected clients, or only the others.
+    /// If true, only connected clients; if false, only offline clients.
     pub connected: Option<bool>,
-    /// Whether durable sessions without a connection are listed. Every broker has all of them.
+    /// Whether to include offline durable sessions, which are replicated to every broker.
     pub offline_durable: bool,
-    /// Turns the order `id` into `queue`. Brokers of all versions know this key.
+    /// Changes the order `id` to `queue`. Supported by all broker versions.
     pub by_queue: bool,
-    /// The order. The default is not sent, since older brokers refuse the key.
+    /// The sort order. The default is omitted, because older brokers reject this key.
     #[serde(skip_serializing_if = "is_by_id")]
     pub order: ClientOrder,
     /// The last entry of the previous page.
     pub after: Option<ClientSummary>,
-    /// Most entries, 1 to [`Self::LIMIT_MAX`].
+    /// Maximum number of entries: 1 to 5,000.
     pub limit: usize,
 }
 
@@ -82,14 +82,14 @@ impl Default for ClientQuery {
 type Rank = (Reverse<u64>, String);
 
 impl ClientQuery {
-    /// Most entries of a page.
+    /// Maximum entries per page.
     pub const LIMIT_MAX: usize = 5_000;
 
     fn selects(&self, client: &impl ListedClient) -> bool {
         let is_found = |part: &str| {
             client.client_id().contains(part)
                 || client.username().is_some_and(|name| name.contains(part))
-                // An address costs an allocation.
+                // Formatting an address allocates.
                 || may_be_in_address(part) && client.address().is_some_and(|it| it.contains(part))
         };
         self.connected.is_none_or(|wanted| wanted == client.connected())
@@ -102,7 +102,7 @@ impl ClientQuery {
             ClientOrder::Id if !self.by_queue => 0,
             ClientOrder::Id | ClientOrder::Queue => client.queued_messages(),
             ClientOrder::Drops => client.dropped_messages(),
-            // Unlike an age, a point in time is the same for the next page.
+            // A timestamp, unlike an age, is stable across pages.
             ClientOrder::Delay => client.waiting_since().map_or(0, |at| i64::MAX.abs_diff(at)),
         })
     }
@@ -116,7 +116,7 @@ fn may_be_in_address(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_hexdigit() || b".:[]%".contains(&byte))
 }
 
-/// The answer to a [`ClientQuery`].
+/// A page of sessions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClientList {
     /// The first sessions that match, in order.
@@ -125,14 +125,14 @@ pub struct ClientList {
     pub more: u64,
 }
 
-/// Keeps the first sessions that a query selects, in bounded memory.
+/// Collects the first sessions that match a query, in bounded memory.
 #[derive(Debug)]
 pub struct ClientPage<'a> {
     query: Cow<'a, ClientQuery>,
     kept: BTreeMap<Rank, ClientSummary>,
     text_bytes: usize,
     more: u64,
-    /// Sessions behind this rank were left out. So the page ends here, or it would have a gap.
+    /// Sessions after this rank were dropped, so the page must end here to avoid a gap.
     end: Option<Rank>,
 }
 
@@ -143,7 +143,7 @@ impl<'a> ClientPage<'a> {
         Self::of(Cow::Borrowed(query))
     }
 
-    /// An empty page that can go to another thread.
+    /// An empty page that owns its query, so it can be sent to another thread.
     #[must_use]
     pub const fn owning(query: ClientQuery) -> Self {
         Self::of(Cow::Owned(query))
@@ -153,8 +153,8 @@ impl<'a> ClientPage<'a> {
         Self { query, kept: BTreeMap::new(), text_bytes: 0, more: 0, end: None }
     }
 
-    /// Considers the sessions in the first of these `slots`: one short step of a listing. Gives the
-    /// slot that the next step begins at, or `None` after the last one.
+    /// Scans one batch of sessions from `slots`. Returns the slot to resume at, or `None` when
+    /// finished.
     pub fn offer_some<C: ListedClient>(
         &mut self,
         slots: Range<usize>,
@@ -173,7 +173,7 @@ impl<'a> ClientPage<'a> {
         None
     }
 
-    /// The query, if it takes every absent session, in the order of Client Identifiers.
+    /// Returns the query if it selects all offline sessions in client ID order.
     #[must_use]
     pub fn plain_query(&self) -> Option<&ClientQuery> {
         let query = &*self.query;
@@ -182,9 +182,8 @@ impl<'a> ClientPage<'a> {
         (takes_all && query.order == ClientOrder::Id && !query.by_queue).then_some(query)
     }
 
-    /// One short step of a [plain query](Self::plain_query), for sessions that come in its order. Those
-    /// behind the page's end are counted and not read. Gives the identifier that the next step begins
-    /// behind, or `None` after the last one.
+    /// Scans one batch of sorted sessions for a [plain query](Self::plain_query). Sessions beyond
+    /// the page are only counted. Returns the client ID to resume after, or `None` when finished.
     pub fn offer_sorted<S, C: ListedClient>(
         &mut self,
         mut slots: impl Iterator<Item = S>,
@@ -203,8 +202,8 @@ impl<'a> ClientPage<'a> {
         last
     }
 
-    /// Touches what the query will read of a session, and gives the bytes of its text. A listing
-    /// spends its time waiting for memory, and in so short a loop the waits of many sessions overlap.
+    /// Prefetches the fields that the query reads, and returns their text length. Listing is
+    /// memory-bound, and this tight loop overlaps the cache misses of many sessions.
     fn fetch(&self, client: &impl ListedClient) -> usize {
         let (query, id) = (&*self.query, client.client_id());
         let reads_name = query.search.is_some() || query.username.is_some();
@@ -214,7 +213,7 @@ impl<'a> ClientPage<'a> {
         id.len() + name.len()
     }
 
-    /// Considers a session. Sessions may come in any order.
+    /// Adds a session if it belongs on the page. Sessions may be offered in any order.
     pub fn offer(&mut self, client: ClientSummary) {
         self.consider(client);
     }
@@ -234,7 +233,7 @@ impl<'a> ClientPage<'a> {
         }
         let client = client.summary();
         let rank = query.rank(&client);
-        // A client that moves may be seen twice.
+        // A client that is changing brokers or workers may be seen twice.
         if self.kept.get(&rank).is_some_and(|seen| seen.connected) {
             return;
         }
@@ -243,7 +242,7 @@ impl<'a> ClientPage<'a> {
         self.trim();
     }
 
-    /// Considers a broker's answer to the same query.
+    /// Merges a broker's response to the same query.
     pub fn merge(&mut self, list: ClientList) {
         if let Some(last) = list.clients.last().filter(|_| list.more > 0) {
             self.end_at(self.query.rank(last));
@@ -253,7 +252,7 @@ impl<'a> ClientPage<'a> {
         self.trim();
     }
 
-    /// The page as an answer.
+    /// Converts the page into a response.
     #[must_use]
     pub fn finish(self) -> ClientList {
         ClientList { clients: self.kept.into_values().collect(), more: self.more }

@@ -1,5 +1,5 @@
-//! Clients and their sessions. Client Identifiers are any text, so they travel in bodies and never
-//! in paths.
+//! Clients and their sessions. Client IDs are arbitrary text, so they are sent in request bodies,
+//! never in paths.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -12,36 +12,36 @@ use crate::CertificateSummary;
 pub struct ClientSummary {
     /// The Client Identifier.
     pub client_id: String,
-    /// The user; `None` for an anonymous client.
+    /// The user; `null` for an anonymous client.
     pub username: Option<String>,
-    /// The user's source of identity; `None` for the cluster's own users.
+    /// The user's identity provider; unset for built-in users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// The broker that has the connection, or the session in its memory.
+    /// The broker that hosts the connection or the in-memory session.
     pub broker: Option<String>,
     /// Whether the client is connected.
     pub connected: bool,
-    /// The address that the client connects from.
+    /// The client's remote address.
     pub address: Option<String>,
-    /// Whether the replicated state keeps the session.
+    /// Whether the session is stored in the replicated state.
     pub durable: bool,
     /// The number of Subscriptions.
     pub subscriptions: u64,
-    /// Messages that wait for the client, or for its acknowledgement.
+    /// Messages that are queued or unacknowledged.
     pub queued_messages: u64,
-    /// The bytes that are kept of these messages.
+    /// The stored size of those messages.
     pub queued_bytes: u64,
-    /// The sum of the client's [`ClientDrops`].
+    /// The total of the client's dropped messages.
     pub dropped_messages: u64,
-    /// When the oldest of the queued messages arrived, Unix seconds. Its age is the client's delay.
+    /// Arrival time of the oldest queued message, in Unix seconds. Its age is the client's delay.
     pub waiting_since: Option<i64>,
-    /// When the present connection began, Unix seconds.
+    /// When the current connection was established, in Unix seconds.
     pub connected_at: Option<i64>,
-    /// When the session ends unless its client returns, Unix seconds.
+    /// When the session expires unless the client reconnects, in Unix seconds.
     pub expires_at: Option<i64>,
 }
 
-/// Asks for one client.
+/// Identifies a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ClientRequest {
@@ -49,50 +49,50 @@ pub struct ClientRequest {
     pub client_id: String,
 }
 
-/// One session in full. It holds no payload.
+/// The details of a session, without payloads.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClientDetail {
-    /// The facts that a list has too.
+    /// The fields that also appear in listings.
     #[serde(flatten)]
     pub summary: ClientSummary,
-    /// The Session Expiry Interval; `u32::MAX` for never.
+    /// The Session Expiry Interval; 4294967295 means never.
     pub session_expiry_seconds: u32,
     /// The topic of the Will Message.
     pub will_topic: Option<String>,
-    /// The connection, if the broker that answers has it.
+    /// The connection, if the client is connected to the responding broker.
     pub connection: Option<ConnectionDetail>,
-    /// The Subscriptions, up to [`Self::FILTERS_MAX`] and [`Self::FILTER_BYTES_MAX`].
+    /// The subscriptions: at most 1,000, with at most 1 MiB of topic filters.
     pub filters: Vec<SubscriptionDetail>,
-    /// The oldest queued messages, up to [`Self::QUEUE_MAX`].
+    /// The oldest queued messages, at most 20.
     pub queue: Vec<QueuedMessage>,
     /// The dropped messages, by reason.
     #[serde(default)]
     pub drops: ClientDrops,
-    /// The groups of the user. A client without a user has the group for such clients, if any.
+    /// The user's groups. An anonymous client is in the anonymous group, if there is one.
     #[serde(default)]
     pub groups: Vec<String>,
 }
 
-/// The answer of all brokers to a [`ClientRequest`].
+/// The result of a cluster-wide client lookup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FoundClient {
-    /// The session; `None` if no broker that answered knows it.
+    /// The session; `null` if no responding broker has it.
     pub client: Option<ClientDetail>,
 }
 
-/// Messages for a client, or from it, that were dropped. The counts are kept in memory only.
+/// Counts of dropped messages to or from a client. They are not persisted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ClientDrops {
     /// The session's queue was full.
     pub queue_full: u64,
-    /// They had QoS 0, and the client did not keep up.
+    /// The client was too slow to receive QoS 0 messages.
     pub slow_consumer: u64,
-    /// They expired while they waited.
+    /// The messages expired in the queue.
     pub expired: u64,
-    /// They were larger than the client's Maximum Packet Size.
+    /// The messages exceeded the client's Maximum Packet Size.
     pub too_large: u64,
-    /// The client published them without the right.
+    /// The client was not authorised to publish the messages.
     pub publish_denied: u64,
 }
 
@@ -108,13 +108,13 @@ impl ClientDrops {
     }
 }
 
-/// The traffic of a connection since it began.
+/// Traffic counters for the lifetime of a connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ClientCounters {
-    /// PUBLISH packets from the client, refused ones included.
+    /// PUBLISH packets from the client, including rejected ones.
     pub messages_in: u64,
-    /// PUBLISH packets to the client, repeated ones included.
+    /// PUBLISH packets to the client, including retransmissions.
     pub messages_out: u64,
     /// Bytes of all MQTT packets from the client.
     pub bytes_in: u64,
@@ -123,37 +123,37 @@ pub struct ClientCounters {
 }
 
 impl ClientDetail {
-    /// Most Subscriptions in an answer.
+    /// Maximum subscriptions per response.
     pub const FILTERS_MAX: usize = 1_000;
-    /// Most bytes of Topic Filters in an answer.
+    /// Maximum bytes of topic filters per response.
     pub const FILTER_BYTES_MAX: usize = 1 << 20;
-    /// Most queued messages in an answer.
+    /// Maximum queued messages per response.
     pub const QUEUE_MAX: usize = 20;
 }
 
 /// A client's Network Connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConnectionDetail {
-    /// The version of MQTT: `3.1`, `3.1.1` or `5.0`.
+    /// The MQTT version: `3.1`, `3.1.1` or `5.0`.
     pub protocol: String,
     /// The listener's name.
     pub listener: Option<String>,
-    /// The client's proof: `password`, `scram`, `certificate` or `none`.
+    /// The authentication method: `password`, `scram`, `certificate` or `none`.
     pub authentication: String,
     /// The Keep Alive; 0 for none.
     pub keep_alive_seconds: u32,
     /// Seconds since the client's last packet.
     pub idle_seconds: u64,
-    /// Messages that were sent and are not acknowledged.
+    /// Messages sent but not yet acknowledged.
     pub in_flight: u64,
-    /// The most messages that may be in flight.
+    /// The maximum number of in-flight messages.
     pub in_flight_max: u16,
-    /// Bytes that wait for the socket.
+    /// Bytes not yet written to the socket.
     pub unsent_bytes: u64,
     /// Messages and bytes in both directions.
     #[serde(default)]
     pub counters: ClientCounters,
-    /// The certificate that the client has shown.
+    /// The certificate that the client presented.
     #[serde(default)]
     pub certificate: Option<CertificateSummary>,
 }
@@ -165,9 +165,9 @@ pub struct SubscriptionDetail {
     pub filter: String,
     /// The Maximum QoS.
     pub qos: u8,
-    /// The option No Local.
+    /// The No Local option.
     pub no_local: bool,
-    /// The option Retain As Published.
+    /// The Retain As Published option.
     pub retain_as_published: bool,
 }
 
@@ -184,7 +184,7 @@ pub struct QueuedMessage {
     pub expires_at: Option<i64>,
 }
 
-/// Ends a client's connection with 0x98 (Administrative action). A session with an expiry stays.
+/// Disconnects a client with 0x98 (Administrative action). A persistent session is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DisconnectRequest {
@@ -195,16 +195,16 @@ pub struct DisconnectRequest {
     pub drop_will: bool,
 }
 
-/// The answer to a [`DisconnectRequest`].
+/// The result of disconnecting a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Disconnected {
-    /// Whether a broker that was asked had the connection.
+    /// Whether the client was connected to a queried broker.
     pub disconnected: bool,
 }
 
-/// The answer to the deletion of a session.
+/// The result of deleting a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SessionDeleted {
-    /// Whether a broker that answered had the session.
+    /// Whether the session existed on a responding broker.
     pub deleted: bool,
 }

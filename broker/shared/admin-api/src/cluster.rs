@@ -1,91 +1,90 @@
-//! Membership and leadership: one step a request, each refused when its precondition fails.
+//! Raft membership changes and leadership transfer. Each request makes one change, and is rejected
+//! if its precondition fails.
 //!
-//! The operator's planner decides from a status it has read. `expected_membership_log_index` names
-//! that reading ([`crate::RaftStatus::membership_log_index`]); when the membership has moved since, the
-//! leader refuses with `MembershipChanged` and the planner looks again.
+//! The operator plans from a status that it has read, and sends that
+//! [`crate::RaftStatus::membership_log_index`] as `expected_membership_log_index`. If the
+//! membership has since changed, the leader returns `MembershipChanged` and the operator replans.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Member, NodeId};
 
-/// Founds the cluster with this broker as its only voter. Refused with `AlreadyInitialised` when
-/// the data directory holds any consensus state, and with `InvalidField` for a foreign cluster id
-/// or node id.
+/// Bootstraps the cluster with this broker as the only voter. Fails with `AlreadyInitialised` if
+/// the data directory has Raft state, or `InvalidField` if the cluster or node ID differs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BootstrapRequest {
-    /// Must be the cluster id that the broker is configured with.
+    /// Must match the broker's configured cluster ID.
     pub cluster_id: String,
-    /// Must be the broker's own id: a request meant for the disk before this one is refused.
+    /// Must match the broker's node ID, so a request for a replaced disk is rejected.
     pub node_id: NodeId,
 }
 
-/// Adds a broker without a vote. It must be linked to the leader.
+/// Adds a broker as a learner. It must have a peer link to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddLearnerRequest {
-    /// The broker's identity, from its own status.
+    /// The node ID from the broker's status.
     pub node_id: NodeId,
-    /// Its name, from its own status.
+    /// The name from the broker's status.
     pub name: String,
-    /// Log index of the membership that the step was planned on.
+    /// The Raft log index of the membership that this change is based on.
     #[serde(default)]
     pub expected_membership_log_index: Option<u64>,
 }
 
-/// Gives a learner its vote. Refused with `NotCaughtUp` while its log lags by more than
-/// [`Self::LAG_MAX`] or it does not answer, and with `Unavailable` while it has no link to the leader
-/// or too few voters have.
+/// Promotes a learner to voter. Fails with `NotCaughtUp` if it lags by more than 100 log entries or
+/// is unresponsive, or `Unavailable` if the leader has no link to it or to enough voters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PromoteRequest {
     /// The learner.
     pub node_id: NodeId,
-    /// Log index of the membership that the step was planned on.
+    /// The Raft log index of the membership that this change is based on.
     #[serde(default)]
     pub expected_membership_log_index: Option<u64>,
 }
 
 impl PromoteRequest {
-    /// Log entries that a learner may lag behind the leader and still be given its vote.
+    /// Maximum lag, in Raft log entries, at which a learner can be promoted.
     pub const LAG_MAX: u64 = 100;
 }
 
-/// Takes a member out, voter or learner. Refused with `WouldLoseQuorum` for the last voter and
-/// with `IsLeader` for the leader itself: transfer first.
+/// Removes a voter or learner. Fails with `WouldLoseQuorum` for the last voter, or `IsLeader` for
+/// the leader: transfer leadership first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveRequest {
     /// The member.
     pub node_id: NodeId,
-    /// Log index of the membership that the step was planned on.
+    /// The Raft log index of the membership that this change is based on.
     #[serde(default)]
     pub expected_membership_log_index: Option<u64>,
 }
 
-/// Takes a voter's vote away; it stays a member that follows. Refused with `WouldLoseQuorum` when of
-/// the voters that stay too few are reached, and with `IsLeader` for the leader itself.
+/// Demotes a voter to learner. Fails with `WouldLoseQuorum` if too few of the remaining voters are
+/// reachable, or `IsLeader` for the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DemoteRequest {
     /// The voter.
     pub node_id: NodeId,
-    /// Log index of the membership that the step was planned on.
+    /// The Raft log index of the membership that this change is based on.
     #[serde(default)]
     pub expected_membership_log_index: Option<u64>,
 }
 
-/// Hands leadership to another voter.
+/// Transfers leadership to another voter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferRequest {
-    /// Who shall lead; `None`: the voter whose log is furthest.
+    /// The new leader; `null` selects the voter with the most up-to-date log.
     #[serde(default)]
     pub to: Option<NodeId>,
 }
 
-/// A membership step is committed.
+/// A committed membership change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MembershipChanged {
     /// Log index of the new membership.
@@ -94,9 +93,9 @@ pub struct MembershipChanged {
     pub members: Vec<Member>,
 }
 
-/// A transfer is under way; who leads shows in the status.
+/// A leadership transfer has started. The broker status reports the outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TransferAccepted {
-    /// The voter that was asked to stand for election.
+    /// The voter that was asked to start an election.
     pub to: NodeId,
 }

@@ -1,47 +1,47 @@
-//! A drain: clients are moved away from one broker, so many a second.
+//! Draining a broker: disconnecting all its clients at a limited rate.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Stops new connections, makes `/readyz` answer 503 and moves the clients away at a paced rate.
-/// Asked again, it changes the rate. `enabled: false` takes it back: clients that have gone are not
-/// called back.
+/// Stops accepting connections, makes `/readyz` return 503 and disconnects clients at a limited
+/// rate. Repeat the request to change the rate. `enabled: false` cancels the drain, but does not
+/// move clients back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
     /// Whether to drain.
     pub enabled: bool,
-    /// Clients disconnected a second, 1 to 100,000, over all workers.
+    /// Disconnections per second across all workers: 1 to 100,000.
     #[serde(default = "DrainRequest::default_rate")]
     pub clients_per_second: u32,
-    /// The server that MQTT 5.0 clients are told to use instead, 1 to 1,024 bytes, such as
-    /// `mqtt-b.example:8883`: they get 0x9C (Use another server) with it. `None`: what
-    /// `[redirect] server_reference` says, else 0x8B (Server shutting down).
+    /// The Server Reference sent to MQTT 5.0 clients with 0x9C (Use another server): 1 to 1,024
+    /// bytes, such as `mqtt-b.example:8883`. Defaults to `[redirect] server_reference`. If neither
+    /// is set, clients receive 0x8B (Server shutting down).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_reference: Option<String>,
-    /// Who drains, 1 to 64 bytes; told in the status. The operator ends no drain but those that it
-    /// has begun itself ([`Self::BY_OPERATOR`]).
+    /// The requester, 1 to 64 bytes, shown in the status. The operator cancels only its own drains,
+    /// which have the value `mqtt-operator`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<String>,
 }
 
 impl DrainRequest {
-    /// Rate when none is given, and the least that the operator chooses by itself.
+    /// The default rate, and the lowest that the operator selects automatically.
     pub const CLIENTS_PER_SECOND_DEFAULT: u32 = 200;
-    /// Highest rate taken.
+    /// Maximum rate.
     pub const CLIENTS_PER_SECOND_MAX: u32 = 100_000;
-    /// Longest server reference taken.
+    /// Maximum length of `server_reference`.
     pub const SERVER_REFERENCE_BYTES_MAX: usize = 1_024;
-    /// Longest name of who drains.
+    /// Maximum length of `requested_by`.
     pub const REQUESTED_BY_BYTES_MAX: usize = 64;
-    /// What the operator calls itself.
+    /// The operator's `requested_by` value.
     pub const BY_OPERATOR: &str = "mqtt-operator";
 
     pub(crate) const fn default_rate() -> u32 {
         Self::CLIENTS_PER_SECOND_DEFAULT
     }
 
-    /// A drain that the operator begins.
+    /// The operator's request to start a drain.
     #[must_use]
     pub fn begin(clients_per_second: u32) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl DrainRequest {
         }
     }
 
-    /// The end of a drain.
+    /// A request to cancel a drain.
     #[must_use]
     pub const fn end() -> Self {
         Self {
@@ -64,29 +64,29 @@ impl DrainRequest {
     }
 }
 
-/// How far a drain has come.
+/// The progress of a drain.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DrainStatus {
-    /// Whether the broker drains.
+    /// Whether the broker is draining.
     pub draining: bool,
     /// Client connections still open.
     pub connections: u64,
-    /// Clients disconnected a second, while it drains.
+    /// Disconnections per second while draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients_per_second: Option<u32>,
-    /// Seconds until the last client is gone at that rate.
+    /// Estimated seconds until the drain completes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seconds_left: Option<u64>,
-    /// The server that clients are told to use instead.
+    /// The server that clients are redirected to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_reference: Option<String>,
-    /// Who drains, where that was said.
+    /// The requester, if specified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_by: Option<String>,
 }
 
 impl DrainStatus {
-    /// Whether the operator has begun this drain.
+    /// Whether the operator started this drain.
     #[must_use]
     pub fn is_by_operator(&self) -> bool {
         self.draining && self.requested_by.as_deref() == Some(DrainRequest::BY_OPERATOR)

@@ -1,94 +1,94 @@
-//! The one shape of every refusal.
+//! The error response shared by all routes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
 
-/// Body of every answer with a status of 400 or more.
+/// The body of every response with status 400 or higher.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ErrorBody {
-    /// What kind of refusal: for programs.
+    /// The machine-readable error code.
     pub reason: Reason,
-    /// What was wrong and what to change: for people.
+    /// A human-readable description of the error and how to fix it.
     pub message: String,
-    /// With `NotLeader`: who leads, if known.
+    /// With `NotLeader`: the current leader, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<LeaderHint>,
-    /// With `RevisionMismatch`: the revision in force.
+    /// With `RevisionMismatch`: the current revision.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
 }
 
-/// Where to send a request that only the leader answers.
+/// The broker to send leader-only requests to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LeaderHint {
-    /// The leader's identity.
+    /// The leader's node ID.
     pub node_id: NodeId,
-    /// Its name.
+    /// The leader's name.
     pub name: String,
 }
 
-/// Kinds of refusal.
+/// Error codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Reason {
     /// 400: the body is not JSON, or the path's parameter is malformed.
     BadRequest,
     /// 401: no valid client certificate or token was presented.
     Unauthenticated,
-    /// 403: the caller's role is too low.
+    /// 403: the caller's role does not permit the request.
     Forbidden,
     /// 404: no such path.
     NotFound,
-    /// 405: the path exists, the method doesn't.
+    /// 405: the path does not support the method.
     MethodNotAllowed,
-    /// 409: only the leader answers; `leader` names it.
+    /// 409: the request must be sent to the leader; see `leader`.
     NotLeader,
-    /// 409: the change leads from another revision than the one in force; `revision` names it.
+    /// 409: the change is not based on the current revision; see `revision`.
     RevisionMismatch,
-    /// 409: the broker has consensus state already.
+    /// 409: the broker already has Raft state.
     AlreadyInitialised,
-    /// 409: the membership is another than the step was planned on.
+    /// 409: the membership differs from the expected one.
     MembershipChanged,
-    /// 409: another membership step is not settled yet.
+    /// 409: another membership change is in progress.
     MembershipUnsettled,
-    /// 409: the node is not a member, or not one in the role that the step needs.
+    /// 409: the node is not a member, or has the wrong Raft role for the change.
     NotMember,
-    /// 409: the learner's log lags.
+    /// 409: the learner has not caught up.
     NotCaughtUp,
-    /// 409: the step would take the last voter or leave no quorum.
+    /// 409: the change would remove the last voter or lose quorum.
     WouldLoseQuorum,
-    /// 409: the member leads; transfer leadership first.
+    /// 409: the member is the leader; transfer leadership first.
     IsLeader,
-    /// 409: the backup is of another cluster, and that was not allowed.
+    /// 409: the backup is from another cluster, and `allow_foreign` is not set.
     ForeignBackup,
-    /// 409: the name is taken.
+    /// 409: the name is already in use.
     AlreadyExists,
     /// 409: a record has another owner; the message says where to change it.
     OwnedByAnother,
     /// 409: the request needs a feature level that the cluster has not reached.
     FeatureLevelTooLow,
-    /// 413: the body is longer than the path takes.
+    /// 413: the body exceeds the route's size limit.
     PayloadTooLarge,
-    /// 422: well-formed, but a field's value can't be; the message names it.
+    /// 422: a field has an invalid value; the message identifies it.
     InvalidField,
-    /// 422: the body is no backup, a damaged one, or one of a newer version.
+    /// 422: the body is not a backup, is corrupt, or is from a newer version.
     InvalidBackup,
-    /// 429: too many requests wait already.
+    /// 429: too many requests are pending.
     Overloaded,
     /// 503: no leader or no quorum, or the broker is not initialised; try again.
     Unavailable,
-    /// 504: not answered in time; the request may still take effect.
+    /// 504: the request timed out, but may still take effect.
     Timeout,
-    /// 500: a fault of the broker.
+    /// 500: an internal broker error.
     Internal,
-    /// A reason that a newer broker knows.
+    /// An unrecognised reason from a newer broker.
     #[serde(other)]
     Unknown,
 }
 
 impl Reason {
-    /// The HTTP status that goes with the reason.
+    /// The HTTP status code for this reason.
     #[must_use]
     pub const fn http_status(self) -> u16 {
         match self {
@@ -121,7 +121,7 @@ impl Reason {
 }
 
 impl ErrorBody {
-    /// A refusal without further facts.
+    /// An error with only a reason and a message.
     #[must_use]
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into(), leader: None, revision: None }

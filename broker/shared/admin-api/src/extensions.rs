@@ -1,4 +1,4 @@
-//! Extensions: what they may do, their counters and their log.
+//! Status, permissions, counters and logs of extensions.
 
 use std::collections::BTreeMap;
 
@@ -7,40 +7,40 @@ use serde::{Deserialize, Serialize};
 
 use crate::{IntegrationError, IntegrationState, QueueStatus, RecordSource};
 
-/// What an extension has done since each broker's start.
+/// An extension's statistics since each broker started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ExtensionTally {
-    /// The SHA-256 of the module that runs; empty if none does, or where brokers differ.
+    /// The SHA-256 of the running module; empty if none is running or brokers differ.
     pub digest: String,
     /// The hooks of that module.
     pub hooks: Vec<String>,
-    /// Whether it is paused after failures in a row.
+    /// Whether it is paused after consecutive failures.
     pub is_paused: bool,
-    /// Calls of its hooks.
+    /// Hook calls.
     pub calls: u64,
-    /// Calls that refused something.
+    /// Calls that returned a rejection.
     pub refusals: u64,
     /// Calls that failed.
     pub failures: u64,
-    /// Calls that were left out, because it was paused, not loaded or too far behind.
+    /// Calls skipped because the extension was paused, not loaded or overloaded.
     pub skipped: u64,
-    /// The time of all calls, with their waits.
+    /// The total duration of all calls, including waits.
     pub micros: u64,
-    /// The fuel of all calls.
+    /// The total fuel consumed.
     pub fuel: u64,
     /// The bytes in its key-value store.
     pub store_bytes: u64,
-    /// Its own counters and gauges.
+    /// Counters and gauges defined by the extension.
     pub metrics: BTreeMap<String, i64>,
-    /// Its last lines, the newest first. A broker's status has none.
+    /// Recent log lines, newest first. Empty in the broker status.
     pub log: Vec<ExtensionLine>,
-    /// Lines that were left out, because too many came.
+    /// Log lines dropped by rate limiting.
     pub log_dropped: u64,
 }
 
 impl ExtensionTally {
-    /// The lines that are kept of an extension.
+    /// Log lines kept per extension.
     pub const LINES_MAX: usize = 100;
 
     /// Adds the counters of another broker, and keeps the newest lines of both.
@@ -78,30 +78,30 @@ pub struct ExtensionLine {
     pub at_ms: i64,
     /// The broker that ran the extension.
     pub broker: String,
-    /// How grave it is.
+    /// The severity.
     pub level: ExtensionLevel,
     /// At most 1,024 bytes, without control characters.
     pub text: String,
 }
 
-/// How grave a line is.
+/// The severity of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ExtensionLevel {
-    /// For the extension's author.
+    /// Debugging output.
     Debug,
-    /// An ordinary line.
+    /// Normal operation.
     Info,
-    /// Something is odd.
+    /// A possible problem.
     Warning,
-    /// Something has failed.
+    /// A failure.
     Error,
 }
 
 /// The extensions of the whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExtensionList {
-    /// In the order in which they run.
+    /// The extensions, in execution order.
     pub extensions: Vec<ExtensionSummary>,
 }
 
@@ -110,77 +110,77 @@ pub struct ExtensionList {
 pub struct ExtensionSummary {
     /// Its name.
     pub name: String,
-    /// Where it comes from.
+    /// Where the extension is defined.
     #[serde(flatten)]
     pub source: RecordSource,
-    /// Extensions run from the lowest order to the highest, and then by name.
+    /// Extensions run in ascending order, with ties broken by name.
     pub order: i32,
-    /// The topic filters of the hooks `publish` and `deliver`. Without any, `#`.
+    /// The topic filters for the `publish` and `deliver` hooks. Empty means `#`.
     pub topics: Vec<String>,
-    /// The SHA-256 of the module that its record names. The tally has that of the one that runs.
+    /// The SHA-256 of the configured module. `tally` has that of the running module.
     pub digest: String,
-    /// The hooks of the module that its record names.
+    /// The hooks of the configured module.
     pub hooks: Vec<String>,
-    /// Whether a call that fails refuses the message, subscription or client.
+    /// Whether a failed call rejects the message, subscription or client.
     pub refuses_on_failure: bool,
-    /// The worst state on a broker. It is `Running` only if each that answered runs this very record.
+    /// The worst state on any broker; running only if all responding brokers run this version.
     pub state: IntegrationState,
-    /// Why a broker has paused it, or can't load it.
+    /// Why a broker has paused the extension or cannot load it.
     pub problem: Option<String>,
     /// Its latest failure, with the module's own message.
     pub last_error: Option<IntegrationError>,
-    /// The counters of all brokers together. A list has no log.
+    /// The counters summed over all brokers. Listings omit the log.
     pub tally: ExtensionTally,
-    /// The events that wait for its hook `event`.
+    /// The events queued for the `event` hook.
     pub queue: Option<QueueStatus>,
 }
 
-/// Asks for one extension.
+/// Requests the details of an extension.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExtensionRequest {
     /// Its name.
     pub name: String,
-    /// Leaves the log out. The audit trail has each answer with a log.
+    /// Omits the log. Responses that include the log are audited.
     #[serde(default)]
     pub without_log: bool,
 }
 
-/// One extension, whole. It has the names of settings and secrets, and never their values.
+/// The details of an extension. Settings and secrets are listed by name, without values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExtensionDetail {
-    /// Its row. The tally has the log of all brokers.
+    /// The summary. Its `tally` includes the logs of all brokers.
     pub summary: ExtensionSummary,
-    /// Whether the log is left out, because the caller is a viewer.
+    /// Whether the log is omitted because the caller is a viewer.
     pub is_log_withheld: bool,
     /// The size of its module.
     pub module_bytes: u64,
-    /// The events for its hook `event`.
+    /// The event types passed to the `event` hook.
     pub events: Vec<String>,
     /// The names of its settings.
     pub settings: Vec<String>,
     /// The names of its secrets.
     pub secrets: Vec<String>,
-    /// What it may do beside answering, in words.
+    /// Descriptions of the permissions granted to the extension.
     pub grants: Vec<String>,
-    /// What it may use.
+    /// The resource limits.
     pub limits: ExtensionBounds,
-    /// The brokers that have answered, by name.
+    /// The responding brokers, sorted by name.
     pub brokers: Vec<ExtensionOnBroker>,
 }
 
-/// The limits of an extension.
+/// An extension's resource limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ExtensionBounds {
-    /// The memory of one instance.
+    /// Maximum memory per instance.
     pub memory_bytes: u32,
-    /// The fuel of one call.
+    /// Maximum fuel per call.
     pub fuel: u32,
-    /// The time of one call, with its waits.
+    /// Maximum duration of a call, including waits.
     pub timeout_ms: u32,
-    /// The instances on a broker beside one for each worker.
+    /// Instances per broker, in addition to one per worker.
     pub concurrency: u32,
-    /// The size of its key-value store on each broker; 0: it has none.
+    /// The capacity of the key-value store on each broker; 0 disables it.
     pub store_bytes: u32,
 }
 
@@ -189,10 +189,10 @@ pub struct ExtensionBounds {
 pub struct ExtensionOnBroker {
     /// The broker's name.
     pub broker: String,
-    /// Its state there. It is `Starting` until the broker has this very record.
+    /// The state on this broker; starting until the broker has applied this version.
     pub state: IntegrationState,
-    /// Why it is paused there, or not loaded.
+    /// Why the extension is paused or not loaded on this broker.
     pub problem: Option<String>,
-    /// Its counters there, without the log.
+    /// The counters on this broker, without the log.
     pub tally: ExtensionTally,
 }

@@ -1,31 +1,32 @@
-//! The numbers of the last seven days.
+//! Metrics history for the last seven days.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Asks for the numbers up to now.
+/// Requests metrics for a time range that ends now.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HistoryRequest {
-    /// How far back, from 10 to 604,800.
+    /// The length of the range: 10 to 604,800.
     pub range_seconds: u32,
-    /// Only this broker's numbers.
+    /// Only this broker's metrics.
     #[serde(default)]
     pub broker: Option<String>,
 }
 
-/// At most 720 points in time. Each list has a value for each point, or `null` where no broker has one.
+/// Time series of at most 720 points. A value is `null` where no broker has a sample.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MetricsHistory {
-    /// The distance between two points.
+    /// The interval between points.
     pub step_seconds: u32,
     /// The end of each step, Unix seconds, the oldest first.
     pub times: Vec<u64>,
-    /// The numbers.
+    /// The time series.
     pub series: HistorySeries,
-    /// Dropped messages per second, by the `reason` of the metrics. Reasons without drops are left out.
+    /// Dropped messages per second, by the metric's `reason` label. Reasons without drops are
+    /// omitted.
     pub drops: BTreeMap<String, Vec<Option<f64>>>,
 }
 
@@ -34,13 +35,13 @@ pub struct MetricsHistory {
 pub struct HistorySeries {
     /// Connected clients.
     pub connections: Vec<Option<f64>>,
-    /// Sessions, with those whose clients are away.
+    /// Sessions, including offline ones.
     pub sessions: Vec<Option<f64>>,
-    /// Their subscriptions.
+    /// Subscriptions.
     pub subscriptions: Vec<Option<f64>>,
     /// Retained messages.
     pub retained_messages: Vec<Option<f64>>,
-    /// Messages that wait in sessions.
+    /// Messages queued in sessions.
     pub queued_messages: Vec<Option<f64>>,
     /// Resident memory.
     pub memory_bytes: Vec<Option<f64>>,

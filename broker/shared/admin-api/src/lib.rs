@@ -1,15 +1,15 @@
-//! Types of the broker's admin API: what the operator writes to a broker and reads from it.
+//! Request and response types of the broker's admin API.
 //!
-//! Layer: between the operator and the broker, which meet here, in `broker-config` and
-//! in `broker-policy` only. Pure: serde types and constants, no HTTP.
+//! The operator and the broker share this crate, like `broker-config` and `broker-policy`. Pure:
+//! serde types and constants, no HTTP.
 //!
-//! Conventions of the API:
-//! - HTTPS on the admin listener; every path needs an [`AdminRole`], by a client certificate or a
-//!   token, except [`path::HEALTHZ`], [`path::READYZ`] and [`path::METRICS`].
-//! - JSON bodies in UTF-8 with `snake_case` keys. Unknown keys are ignored in answers (a broker may
-//!   be newer than the operator) and refused in requests (a typo must not be silent).
-//! - Every answer with a status of 400 or more holds an [`ErrorBody`].
-//! - Points in time are Unix seconds; digests and fingerprints are lower-case hexadecimal.
+//! API conventions:
+//! - HTTPS on the admin listener. Every path except [`path::HEALTHZ`], [`path::READYZ`] and
+//!   [`path::METRICS`] requires an [`AdminRole`], from a client certificate or a token.
+//! - Bodies are UTF-8 JSON with `snake_case` keys. Unknown keys are ignored in responses (a broker
+//!   may be newer than the operator) and rejected in requests (to catch typos).
+//! - Every response with status 400 or higher contains an [`ErrorBody`].
+//! - Timestamps are Unix seconds; digests and fingerprints are lower-case hexadecimal.
 
 mod access;
 mod audit;

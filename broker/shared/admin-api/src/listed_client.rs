@@ -1,21 +1,21 @@
-//! What a list needs to know of a session, without a copy of it.
+//! A trait for filtering and sorting sessions without copying them.
 
 use std::borrow::Cow;
 
 use crate::ClientSummary;
 
-/// A session as a page judges it. The page asks only for what its query needs, and for the
-/// summary only if it keeps the session. The methods are named as the fields of [`ClientSummary`].
+/// A borrowed view of a session. A page reads only the fields that its query needs, and builds a
+/// summary only for sessions that it keeps. Methods match the fields of [`ClientSummary`].
 pub trait ListedClient {
     /// The Client Identifier.
     fn client_id(&self) -> &str;
     /// The user.
     fn username(&self) -> Option<&str>;
-    /// The address that the client connects from.
+    /// The client's remote address.
     fn address(&self) -> Option<Cow<'_, str>>;
     /// Whether the client is connected.
     fn connected(&self) -> bool;
-    /// Messages that wait for the client, or for its acknowledgement.
+    /// Messages that are queued or unacknowledged.
     fn queued_messages(&self) -> u64;
     /// Messages that were dropped.
     fn dropped_messages(&self) -> u64;

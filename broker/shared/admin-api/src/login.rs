@@ -1,14 +1,14 @@
-//! Logging in to the console: links, sessions and local accounts.
+//! Console login: one-time links, sessions and local accounts.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::AdminRole;
 
-/// The header that a request needs if it logs in, or if it has only a cookie and is no `GET`.
+/// The header required on login requests and on cookie-authenticated requests other than `GET`.
 pub const CONSOLE_HEADER: &str = "x-dunlin-console";
 
-/// The ways to log in, beside links and tokens.
+/// The login methods available in addition to links and tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoginMethods {
     /// Whether an OpenID Connect provider is configured.
@@ -17,14 +17,14 @@ pub struct LoginMethods {
     pub accounts: bool,
 }
 
-/// A link, or a token, or a username with its password. It has no `Debug`, because it holds a secret.
+/// Secret login credentials: a one-time link, a token, or a username and password.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LoginRequest {
     /// The secret of a one-time link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub link: Option<String>,
-    /// A token of the admin API.
+    /// An admin API token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     /// The name of a local account.
@@ -35,54 +35,54 @@ pub struct LoginRequest {
     pub password: Option<String>,
 }
 
-/// Answer to a logout.
+/// The result of a logout.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoggedOut {
-    /// Whether every broker now refuses copies of the cookie too.
+    /// Whether the session cookie is now revoked on every broker.
     pub ended: bool,
 }
 
-/// Asks for a one-time link in the caller's name.
+/// Requests a one-time login link for the caller.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct LinkRequest {
-    /// A lower role than the caller's; the caller's if absent.
+    /// The role to grant, no higher than the caller's. Defaults to the caller's role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<AdminRole>,
 }
 
-/// A one-time link. It has no `Debug`, because it holds the secret.
+/// A one-time login link. It is secret and must not be logged.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct LoginLink {
-    /// What follows `#/login?link=`.
+    /// The value that follows `#/login?link=`.
     pub secret: String,
-    /// The whole link, if the broker knows the console's address.
+    /// The full URL, if the console's address is known.
     pub url: Option<String>,
-    /// The first second in which it is refused, Unix seconds.
+    /// The expiry time, in Unix seconds.
     pub expires_at: i64,
 }
 
 impl LoginLink {
-    /// The whole link for a console at `base`, such as `http://127.0.0.1:8080`.
+    /// The full URL for a console at `base`, such as `http://127.0.0.1:8080`.
     #[must_use]
     pub fn at(&self, base: &str) -> String {
         format!("{}/#/login?link={}", base.trim_end_matches('/'), self.secret)
     }
 }
 
-/// The query with which a provider sends the browser back. Other parameters are ignored.
+/// Query parameters of the OpenID Connect redirect. Other parameters are ignored.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct OidcCallback {
     /// The authorisation code.
     pub code: Option<String>,
-    /// The value that the broker sent along.
+    /// The `state` value from the broker's authorisation request.
     pub state: Option<String>,
-    /// The provider's code for a refusal.
+    /// The provider's error code.
     pub error: Option<String>,
 }
 
-/// Creates or changes a local account. It has no `Debug`, because it holds the password.
+/// Creates or updates a local account. The request contains a password and must not be logged.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccountRequest {
@@ -90,16 +90,16 @@ pub struct AccountRequest {
     pub name: String,
     /// Its role.
     pub role: AdminRole,
-    /// At least 12 characters. A new account needs one. A new password ends the account's sessions.
+    /// At least 12 characters; required for a new account. Changing it ends the account's sessions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
 }
 
-/// Changes the password of the caller's own account. It has no `Debug`, because it holds passwords.
+/// Changes the caller's own password. The request must not be logged.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PasswordRequest {
-    /// The present password.
+    /// The current password.
     pub old_password: String,
     /// At least 12 characters.
     pub new_password: String,
@@ -108,7 +108,7 @@ pub struct PasswordRequest {
 /// A local account without its password.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccountSummary {
-    /// Its name. As a caller it is `account:NAME`.
+    /// The account name. The caller is identified as `account:NAME`.
     pub name: String,
     /// Its role.
     pub role: AdminRole,

@@ -1,20 +1,20 @@
-//! What would become of a message, if a client published it now.
+//! Dry run of a publish: how a message would be authorised, validated and routed.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::IntegrationKind;
 
-/// A message that is not sent. Asking changes nothing.
+/// A hypothetical message to route. Nothing is published.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WayRequest {
-    /// The publisher's user; `None` for an anonymous client.
+    /// The publisher's username; `null` for an anonymous client.
     #[serde(default)]
     pub username: Option<String>,
     /// The publisher's Client Identifier.
     pub client_id: String,
-    /// The publisher's listener. The default is the one that it is connected to, or else the first.
+    /// The publisher's listener. Defaults to the one that it is connected to, or else the first.
     #[serde(default)]
     pub listener: Option<String>,
     /// The Topic Name, as the client would send it.
@@ -22,83 +22,83 @@ pub struct WayRequest {
     /// 0, 1 or 2.
     #[serde(default)]
     pub qos: u8,
-    /// The flag RETAIN.
+    /// The RETAIN flag.
     #[serde(default)]
     pub retain: bool,
-    /// The payload, in Base64. Without it no SQL runs, and sizes are those of a payload of one byte.
+    /// The payload, in Base64. If omitted, no SQL runs and size checks assume one byte.
     #[serde(default)]
     pub payload_base64: Option<String>,
     /// Lists only receivers whose Client Identifier or group contains this text.
     #[serde(default)]
     pub search: Option<String>,
-    /// Most sessions among the receivers, 1 to 1,000. The default is 100.
+    /// Maximum number of sessions in `receivers`: 1 to 1,000, default 100.
     #[serde(default)]
     pub limit: Option<usize>,
 }
 
-/// The way of a message.
+/// The route that a message would take.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MessageWay {
     /// The listener whose limits were applied.
     pub listener: Option<String>,
-    /// The topic after the mount point, rewrites and `$delayed`, if it is another one.
+    /// The topic after applying the mount point, rewrites and `$delayed`, if it differs.
     pub rewritten_topic: Option<String>,
-    /// Whether the client may publish there.
+    /// Whether the client is authorised to publish to the topic.
     pub right: WayRight,
-    /// What the topic's schemas make of the message, in words; `null` if it has none.
+    /// A description of the schema validation result; `null` if the topic has no schema.
     #[serde(default)]
     pub schemas: Option<String>,
-    /// The extensions whose hook `publish` sees the message, in their order.
+    /// The extensions whose `publish` hook receives the message, in execution order.
     #[serde(default)]
     pub extensions: Vec<WayExtension>,
-    /// The extensions whose hook `deliver` has the last word for each receiver. They are not asked.
+    /// The extensions whose `deliver` hook would run for each receiver. They are not called.
     #[serde(default)]
     pub deliver_hooks: Vec<String>,
-    /// Why nobody gets or keeps the message, in words.
+    /// Why the message would be neither delivered nor stored.
     pub drop_reason: Option<String>,
-    /// How long the message is held. Everything below is as if it were due now.
+    /// The publish delay. The routing results assume that the delay has just elapsed.
     pub delay_seconds: Option<u32>,
-    /// What happens to the topic's retained message.
+    /// The effect on the topic's retained message.
     pub retained: Option<WayRetained>,
     /// The rules, bridges and streams whose filters match.
     pub integrations: Vec<WayIntegration>,
-    /// Shared groups, then sessions. Sessions that don't get the message come first.
+    /// Shared groups, then sessions. Sessions that would not receive the message come first.
     pub receivers: Vec<WayReceiver>,
-    /// Whether receivers are left out.
+    /// Whether `receivers` is truncated.
     pub more: bool,
-    /// All receivers by outcome, whatever the search. A group counts once.
+    /// Receiver counts by outcome, ignoring `search`. A group counts once.
     pub counts: WayCounts,
 }
 
-/// The right to publish.
+/// The authorisation result for the publish.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WayRight {
-    /// The decision.
+    /// Whether the publish is allowed.
     pub allowed: bool,
-    /// What decided, in words.
+    /// The reason for the decision.
     pub why: String,
 }
 
-/// An extension that sees the message as it enters.
+/// The result of an extension's `publish` hook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WayExtension {
     /// Its name.
     pub name: String,
-    /// Whether the message goes on.
+    /// Whether the hook accepts the message.
     pub passes: bool,
-    /// What it does, in words.
+    /// A description of the result.
     pub why: String,
 }
 
-/// What a message with RETAIN does.
+/// The effect of a message with the RETAIN flag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WayRetained {
     /// It becomes the topic's retained message.
     Stored,
-    /// Its payload is empty, so the topic has no retained message afterwards.
+    /// The payload is empty, so the topic's retained message is deleted.
     Removed,
-    /// The retained messages are at their limit.
+    /// The retained message limit has been reached.
     Refused,
 }
 
@@ -109,82 +109,82 @@ pub struct WayIntegration {
     pub kind: IntegrationKind,
     /// Its name.
     pub name: String,
-    /// What it does with the message.
+    /// How the message would be handled.
     pub outcome: WayIntegrationOutcome,
-    /// The same in words.
+    /// A description of the outcome.
     pub why: String,
 }
 
-/// What a rule, a bridge or a stream does with a message.
+/// How a rule, bridge or stream would handle a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum WayIntegrationOutcome {
-    /// Its queue takes the message. No SQL has run.
+    /// The message is queued. No SQL was evaluated.
     Queued,
-    /// The rule's SQL gives rows, so its actions run.
+    /// The rule's SQL returns rows, so its actions run.
     Matched,
-    /// The rule's SQL gives no row.
+    /// The rule's SQL returns no rows.
     NotMatched,
     /// The rule's SQL fails, so the message becomes a dead letter.
     Failed,
-    /// Its queue is full.
+    /// The queue is full.
     Dropped,
-    /// The stream keeps the message.
+    /// The stream stores the message.
     Stored,
-    /// The stream is full, so the publisher is refused.
+    /// The stream is full, so the publish is rejected.
     Refused,
 }
 
 /// A session, or a shared group, whose filter matches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WayReceiver {
-    /// The Client Identifier; `None` for a group in which several members could be chosen.
+    /// The Client Identifier; `null` for a group in which several members could be chosen.
     pub client_id: Option<String>,
-    /// The broker that has the connection, or the session in its memory.
+    /// The broker that hosts the connection or the in-memory session.
     pub broker: Option<String>,
-    /// The matching filter with the highest QoS. A group's is whole: `$share/NAME/FILTER`.
+    /// The matching filter with the highest QoS. For a group, the full `$share/NAME/FILTER`.
     pub filter: String,
     /// The share name, for a group.
     pub group: Option<String>,
-    /// The number of members of which one is chosen; 1 for a session.
+    /// The number of eligible group members; 1 for a session.
     pub candidates: u64,
     /// Whether the client is connected.
     pub connected: bool,
-    /// Whether the replicated state keeps the session.
+    /// Whether the session is stored in the replicated state.
     pub durable: bool,
     /// The QoS of the delivery.
     pub qos: u8,
-    /// What becomes of the message.
+    /// The delivery outcome.
     pub outcome: WayOutcome,
-    /// The reason, in words.
+    /// The reason for the outcome.
     pub why: String,
 }
 
-/// What becomes of a message at one receiver, the worst first.
+/// The delivery outcome for one receiver, ordered from worst to best.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum WayOutcome {
-    /// The client lacks the right to receive it.
+    /// The client is not authorised to receive the message.
     Denied,
-    /// The client never gets it.
+    /// The message is dropped.
     Dropped,
-    /// It waits in the session.
+    /// The message is queued in the session.
     Queued,
-    /// It is sent at once.
+    /// The message is sent immediately.
     Delivered,
 }
 
-/// Receivers by outcome.
+/// Receiver counts by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WayCounts {
-    /// It is sent to so many at once.
+    /// Receivers that are sent the message immediately.
     pub delivered: u64,
-    /// It waits for so many.
+    /// Receivers for which the message is queued.
     pub queued: u64,
-    /// So many never get it.
+    /// Receivers for which the message is dropped.
     pub dropped: u64,
-    /// So many lack the right.
+    /// Receivers that are not authorised.
     pub denied: u64,
 }

@@ -1,24 +1,24 @@
-//! The broker node's identity as it stands in JSON: hexadecimal, since 64-bit numbers lose digits
-//! in many JSON readers.
+//! The Raft node ID. It is hexadecimal in JSON, because many parsers lose precision on 64-bit
+//! numbers.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Identity of a broker's data directory: random, never the ordinal, never used again after the
-/// disk was lost. In JSON 16 lower-case hexadecimal digits.
+/// The ID of a broker's data directory, as 16 lower-case hexadecimal digits. It is random,
+/// unrelated to the pod ordinal, and never reused after a disk is lost.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, schemars::JsonSchema,
 )]
 #[schemars(with = "String")]
 pub struct NodeId(pub u64);
 
-/// A text is no node id.
+/// The error for a malformed node ID.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("node id {text:?} must be 16 hexadecimal digits")]
 pub struct NodeIdError {
-    /// What was given, cut to 32 characters.
+    /// The input, truncated to 32 characters.
     pub text: String,
 }
 

@@ -1,88 +1,88 @@
-//! Whether a cluster is well, and what to do first if it is not.
+//! The cluster overview: health, load, and problems with suggested actions.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{BrokerState, Role, Usage};
 
-/// The whole cluster at one moment.
+/// A point-in-time summary of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Overview {
     /// The cluster's name, or that of a stand-alone broker.
     pub cluster: String,
-    /// The broker that answers.
+    /// The responding broker.
     pub broker: String,
-    /// Whether that broker stands alone.
+    /// Whether that broker is stand-alone.
     pub standalone: bool,
-    /// Whether that broker refuses edits of rights.
+    /// Whether that broker rejects edits of users, groups and roles.
     pub read_only: bool,
     /// The cluster's feature level.
     pub feature_level: u32,
-    /// Whether some broker hears a leader that a quorum follows.
+    /// Whether any broker is in contact with a leader that has a quorum.
     pub has_quorum: bool,
-    /// The verdict.
+    /// The overall health.
     pub health: Health,
-    /// Causes come before their effects. A well cluster has none.
+    /// Current problems, causes before their effects. Empty for a healthy cluster.
     pub problems: Vec<Problem>,
-    /// The brokers that have answered, by name.
+    /// The responding brokers, sorted by name.
     pub brokers: Vec<BrokerLoad>,
-    /// The numbers of those brokers together.
+    /// Totals over those brokers.
     pub totals: OverviewTotals,
-    /// The operator's latest report; `None` if no broker has one.
+    /// The operator's latest report; `null` if no broker has one.
     pub diagnosis: Option<ReceivedDiagnosis>,
 }
 
-/// The verdict on a cluster.
+/// The overall health of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Health {
-    /// It has no problem.
+    /// The cluster is healthy.
     Well,
-    /// It serves clients, and has a problem.
+    /// The cluster serves clients but has problems.
     Degraded,
-    /// It has no quorum, or no broker takes clients.
+    /// The cluster has no quorum, or no broker accepts clients.
     Down,
 }
 
-/// One thing that is wrong.
+/// A detected problem.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
-    /// How bad it is.
+    /// The severity.
     pub severity: ProblemSeverity,
-    /// The kind of thing that it is about.
+    /// The kind of component affected.
     pub subject: ProblemSubject,
-    /// That thing's name, if it is about one broker, source, integration, schema, extension or object.
+    /// The name of the affected broker, provider, integration, schema, extension or resource.
     pub name: Option<String>,
-    /// One line.
+    /// A one-line summary.
     pub title: String,
-    /// The facts, and what follows from them.
+    /// The details and the impact.
     pub detail: String,
-    /// What to do.
+    /// The suggested action.
     pub next_step: String,
 }
 
-/// How bad a problem is.
+/// The severity of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemSeverity {
-    /// Clients are refused or messages are lost now.
+    /// Clients are being rejected or messages are being lost.
     Critical,
-    /// It needs attention before it does harm.
+    /// Needs attention before it affects service.
     Warning,
 }
 
-/// The kind of thing that a problem is about.
+/// The kind of component that a problem affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProblemSubject {
-    /// The brokers together.
+    /// The cluster as a whole.
     Cluster,
     /// One broker.
     Broker,
-    /// A certificate, or a check of revocations.
+    /// A certificate or a revocation check.
     Certificate,
-    /// A limit.
+    /// A capacity limit.
     Capacity,
-    /// A source of identity.
+    /// An identity provider.
     Source,
     /// A rule.
     Rule,
@@ -94,42 +94,42 @@ pub enum ProblemSubject {
     Schema,
     /// An extension.
     Extension,
-    /// A stream, or one of its groups.
+    /// A stream, or one of its consumer groups.
     Stream,
     /// Clients that lose messages.
     Clients,
-    /// An object that the operator manages.
+    /// A resource that the operator manages.
     Operator,
 }
 
-/// One broker's part and load.
+/// A broker's role and load.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerLoad {
     /// Its name.
     pub name: String,
-    /// Its part in consensus.
+    /// The Raft role.
     pub role: Role,
-    /// Where it stands in its life.
+    /// The lifecycle state.
     pub state: BrokerState,
     /// The version of its binary.
     pub version: String,
-    /// Whether it takes clients.
+    /// Whether the broker accepts clients.
     pub ready: bool,
-    /// Why it takes none; empty if it does.
+    /// Why the broker is not ready; empty if it is.
     pub ready_message: String,
     /// Its open connections.
     pub connections: u64,
-    /// The sessions that its workers hold.
+    /// The number of sessions on its workers.
     pub sessions: u64,
-    /// How full it is.
+    /// Resource usage against limits.
     pub usage: Usage,
     /// Seconds since its process started.
     pub uptime_seconds: u64,
-    /// Its traffic; `None` before its first sample.
+    /// Its traffic; `null` before its first sample.
     pub rates: Option<TrafficRates>,
 }
 
-/// Traffic per second, over the last seconds.
+/// Per-second traffic rates over the last few seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct TrafficRates {
@@ -145,52 +145,52 @@ pub struct TrafficRates {
     pub dropped: f64,
 }
 
-/// The numbers of a cluster. Replicated state counts once.
+/// Cluster-wide totals. Replicated state is counted once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct OverviewTotals {
     /// Connected clients.
     pub connections: u64,
-    /// Sessions, with those whose clients are away.
+    /// Sessions, including offline ones.
     pub sessions: u64,
-    /// Their subscriptions.
+    /// Subscriptions.
     pub subscriptions: u64,
     /// Retained messages.
     pub retained_messages: u64,
-    /// Messages that wait in sessions.
+    /// Messages queued in sessions.
     pub queued_messages: u64,
-    /// The traffic.
+    /// The traffic rates.
     pub rates: TrafficRates,
 }
 
-/// What the operator finds wrong with a cluster's objects. It replaces the report before.
+/// Problems that the operator found in a cluster's resources. Replaces the previous report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DiagnosisReport {
-    /// The most important first; empty if all is well. A broker keeps [`Self::FINDINGS_MAX`].
+    /// The findings, most important first; empty if healthy. A broker keeps the first 100.
     pub findings: Vec<OperatorFinding>,
 }
 
 impl DiagnosisReport {
-    /// The findings that a broker keeps.
+    /// Maximum findings that a broker keeps.
     pub const FINDINGS_MAX: usize = 100;
-    /// An older report no longer counts as a problem, so the operator repeats it more often.
+    /// Older reports are not shown as problems, so the operator resends within this interval.
     pub const FRESH_SECONDS: u64 = 900;
 }
 
-/// One object that is not as it should be.
+/// A problem with one resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OperatorFinding {
-    /// The object, such as `MqttUser iot/pump-17`.
+    /// The resource, such as `MqttUser iot/pump-17`.
     pub object: String,
-    /// What is wrong.
+    /// A description of the problem.
     pub message: String,
-    /// What to do.
+    /// The suggested action.
     #[serde(default)]
     pub next_step: Option<String>,
 }
 
-/// The operator's report, as a broker keeps it.
+/// The operator's report, as stored by a broker.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceivedDiagnosis {
     /// Seconds since it arrived.

@@ -1,27 +1,27 @@
-//! Paths of the admin API, with method and meaning.
+//! Admin API paths, with their methods and request and response types.
 
-/// `GET`: 200 while the process's threads answer. No certificate needed. Text.
+/// `GET`: 200 while the broker's threads are responsive. Plain text, unauthenticated.
 pub const HEALTHZ: &str = "/healthz";
-/// `GET`: 200 when the broker may be given clients, else 503 with the reason. No certificate
-/// needed. Text.
+/// `GET`: 200 if the broker can accept clients, else 503 with the reason. Plain text,
+/// unauthenticated.
 pub const READYZ: &str = "/readyz";
-/// `GET`: metrics in the Prometheus text format. Open, unless `admin.metrics_need_viewer` is set.
+/// `GET`: Prometheus text metrics. Unauthenticated unless `admin.metrics_need_viewer` is set.
 pub const METRICS: &str = "/metrics";
 /// `GET`: [`crate::BrokerStatus`].
 pub const STATUS: &str = "/v1/status";
 /// `GET`: `broker_policy::PolicyDigests`.
 pub const POLICY_DIGESTS: &str = "/v1/policy/digests";
-/// `GET`, with a bucket's number of 0 to 255 behind it: `broker_policy::BucketKeys`.
+/// `GET`, followed by a bucket index from 0 to 255: `broker_policy::BucketKeys`.
 pub const POLICY_BUCKETS: &str = "/v1/policy/buckets";
-/// `POST` a `broker_policy` change: [`crate::PolicyChangeApplied`]. On any broker; it is handed to
-/// the leader.
+/// `POST` a `broker_policy` change: [`crate::PolicyChangeApplied`]. Any broker forwards it to the
+/// leader.
 pub const POLICY_CHANGES: &str = "/v1/policy/changes";
-/// `POST` a list of record keys: owner and origin of those that others than the operator own.
+/// `POST` a list of record keys: the owner and origin of each that the operator does not own.
 pub const POLICY_OWNERS: &str = "/v1/policy/owners";
-/// `POST` a list of record keys: the records of those that name a rule, a sink, a bridge, a schema,
-/// an extension or a piece of its module.
+/// `POST` a list of record keys: the matching rule, sink, bridge, schema, extension and module
+/// chunk records.
 pub const POLICY_RECORDS: &str = "/v1/policy/records";
-/// `POST` [`crate::BootstrapRequest`]: [`crate::MembershipChanged`]. On the one broker that founds
+/// `POST` [`crate::BootstrapRequest`]: [`crate::MembershipChanged`]. On the broker that bootstraps
 /// the cluster.
 pub const BOOTSTRAP: &str = "/v1/cluster/bootstrap";
 /// `POST` [`crate::AddLearnerRequest`]: [`crate::MembershipChanged`]. On the leader.
@@ -36,21 +36,21 @@ pub const REMOVE: &str = "/v1/cluster/remove";
 pub const TRANSFER: &str = "/v1/cluster/transfer";
 /// `POST` [`crate::DrainRequest`], `GET`: [`crate::DrainStatus`]. On the broker to be drained.
 pub const DRAIN: &str = "/v1/drain";
-/// `GET`: [`crate::ClusterView`]. On any broker; how far members' logs are, on the leader.
+/// `GET`: [`crate::ClusterView`]. On any broker; only the leader reports replication progress.
 pub const CLUSTER: &str = "/v1/cluster";
 /// `GET`: [`crate::ShardsView`]. On any broker.
 pub const SHARDS: &str = "/v1/shards";
-/// `GET`: the state of the cluster as of one log entry, in the format of `broker/shared/backup`. On any
-/// broker that has caught up. It holds secrets.
+/// `GET`: the replicated state at one Raft log index, in the format of `broker/shared/backup`. On
+/// any broker that has caught up. Contains secrets.
 pub const BACKUP: &str = "/v1/backup";
-/// `POST` a backup: [`crate::Restored`]. On an empty broker, which founds the cluster from it. With
-/// `?allow_foreign=true` also from the backup of another cluster.
+/// `POST` a backup: [`crate::Restored`]. On an empty broker, which bootstraps the cluster from it.
+/// `?allow_foreign=true` permits a backup of another cluster.
 pub const RESTORE: &str = "/v1/cluster/restore";
 /// `POST` [`crate::AccessRequest`]: [`crate::AccessDecision`]. On any broker.
 pub const POLICY_EXPLAIN: &str = "/v1/policy/explain";
 /// `POST` [`crate::ClientQuery`]: [`crate::ClientList`]. Each broker lists its own clients.
 pub const CLIENTS_LIST: &str = "/v1/clients/list";
-/// `POST` [`crate::ClientRequest`]: [`crate::ClientDetail`], or `null` if this broker knows no such
+/// `POST` [`crate::ClientRequest`]: [`crate::ClientDetail`], or `null` if this broker has no such
 /// session.
 pub const CLIENTS_DESCRIBE: &str = "/v1/clients/describe";
 /// `POST` [`crate::DisconnectRequest`]: [`crate::Disconnected`]. On the client's broker.
@@ -99,17 +99,17 @@ pub const DEAD_LETTERS_DISCARD: &str = "/v1/dead-letters/discard";
 pub const OPENAPI: &str = "/v1/openapi.json";
 /// `GET`: [`crate::IntegrationList`], gathered from all brokers.
 pub const ALL_INTEGRATIONS: &str = "/v1/all/integrations";
-/// `GET`: [`crate::LoginMethods`]. It needs no proof.
+/// `GET`: [`crate::LoginMethods`]. Unauthenticated.
 pub const LOGIN_METHODS: &str = "/v1/login/methods";
-/// `POST` [`crate::LoginRequest`]: [`crate::WhoAmI`] and a cookie. It needs no other proof.
+/// `POST` [`crate::LoginRequest`]: [`crate::WhoAmI`] and a cookie. Needs no other credential.
 pub const LOGIN: &str = "/v1/login";
 /// `POST`: [`crate::LoggedOut`].
 pub const LOGOUT: &str = "/v1/logout";
 /// `POST` [`crate::LinkRequest`]: [`crate::LoginLink`].
 pub const LOGIN_LINKS: &str = "/v1/login/links";
-/// `GET`: sends the browser to the OpenID Connect provider.
+/// `GET`: redirects to the OpenID Connect provider.
 pub const OIDC_START: &str = "/v1/oidc/start";
-/// `GET` with the query [`crate::OidcCallback`]: sends the browser to the console's page.
+/// `GET` with the query [`crate::OidcCallback`]: redirects to the console.
 pub const OIDC_CALLBACK: &str = "/v1/oidc/callback";
 /// `GET`: a list of [`crate::AccountSummary`]. `POST` [`crate::AccountRequest`]: [`crate::RoleChanged`].
 pub const ACCOUNTS: &str = "/v1/accounts";
@@ -190,7 +190,7 @@ pub const SCHEMAS_READ: &str = "/v1/schemas/read";
 pub const SCHEMAS_TEST: &str = "/v1/schemas/test";
 /// `POST` [`crate::InferRequest`]: [`crate::Inferred`].
 pub const SCHEMAS_INFER: &str = "/v1/schemas/infer";
-/// `POST` [`crate::DecodeRequest`]: [`crate::Decoded`], or `null` if nothing reads the payload.
+/// `POST` [`crate::DecodeRequest`]: [`crate::Decoded`], or `null` if it cannot be decoded.
 pub const SCHEMAS_DECODE: &str = "/v1/schemas/decode";
 /// `GET`: an AsyncAPI 3 document of the topics that have schemas.
 pub const SCHEMAS_ASYNCAPI: &str = "/v1/schemas/asyncapi";

@@ -1,16 +1,16 @@
-//! Payloads, which may be any bytes.
+//! The JSON representation of binary payloads.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The beginning of a payload. Viewers never get one.
+/// A payload, possibly truncated. Never returned to viewers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Payload {
     /// The first bytes, in Base64.
     pub base64: String,
-    /// The size of the whole payload. It is larger than those bytes if they were cut.
+    /// The size of the full payload, before truncation.
     pub bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Export and erasure of one user's data.
+//! Export and erasure of a user's personal data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,73 +7,73 @@ use serde::{Deserialize, Serialize};
 
 use crate::ClientDetail;
 
-/// Names a user and its topics. The three `/v1/person` routes take it.
+/// Identifies a user and their topics for the three `/v1/person` routes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PersonRequest {
-    /// The user name; never empty.
+    /// The username; never empty.
     pub username: String,
-    /// The topic filters of the user's messages, usually [`Person::topics`]. Export and erasure
-    /// take these and no others.
+    /// The topic filters of the user's messages, usually `topics` from `/v1/person/describe`.
+    /// Export and erasure use only these filters.
     pub topics: BTreeSet<String>,
-    /// Only the memory of this broker, because another one is asked for the replicated state.
+    /// Covers only this broker's in-memory data, when another broker handles the replicated state.
     pub local_only: bool,
-    /// The `next` of the answer before.
+    /// The `next` value of the previous response.
     pub after: Option<PersonCursor>,
-    /// An export leaves out the content of messages.
+    /// Omits message content from an export.
     pub without_content: bool,
-    /// The age at which an audit entry loses the name after an erasure; by default
-    /// [`Self::AUDIT_TERM_SECONDS`].
+    /// After an erasure, the age at which audit entries have the username removed. Defaults to 30
+    /// days.
     pub audit_term_seconds: Option<u64>,
 }
 
 impl PersonRequest {
     /// Thirty days.
     pub const AUDIT_TERM_SECONDS: u64 = 30 * 86_400;
-    /// Most topic filters.
+    /// Maximum number of topic filters.
     pub const TOPICS_MAX: usize = 256;
 }
 
-/// The place where a search for messages goes on. A caller hands it back unchanged.
+/// An opaque cursor for resuming a message scan. Pass it back unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonCursor {
-    /// The next step.
+    /// The position of the next batch.
     pub step: PersonStep,
-    /// The messages of that step which an earlier page had.
+    /// Messages of that batch that earlier pages already returned.
     pub skip: usize,
 }
 
-/// The start of one short step of a search, in the order in which they are taken.
+/// The start position of a scan batch. Variants are in scan order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PersonStep {
-    /// In this worker, at this session.
+    /// In-memory sessions: the worker and the session index.
     Memory(usize, usize),
     /// The replicated wills and delayed messages.
     Pending,
-    /// In this shard, at this Client Identifier and this message.
+    /// Durable queues: the shard, client ID and message.
     Queues(usize, String, u64),
-    /// At the filter with this position, after this topic.
+    /// Retained messages: the filter index and the topic to resume after.
     Retained(usize, Option<String>),
 }
 
-/// One broker's knowledge of a user, without messages.
+/// The data that one broker stores about a user, excluding messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Person {
     /// The client record.
     pub record: Option<PersonRecord>,
-    /// Other records that hold the name, by their origins or keys. An erasure leaves them.
+    /// The origins or keys of other records that mention the user. Erasure does not change them.
     pub named_in: BTreeSet<String>,
-    /// The identity sources whose answers are cached, each with the user's groups.
+    /// The identity providers with a cached response, each with the user's groups.
     pub cached: BTreeMap<String, Vec<String>>,
-    /// The identity source that has an account of this name, if it can be asked.
+    /// The identity provider that has this account, if it can be queried.
     pub source: Option<String>,
     /// The sessions.
     pub sessions: Vec<ClientDetail>,
-    /// The topic filters that the rules give to this user by name.
+    /// The topic filters that ACLs grant specifically to this user.
     pub topics: BTreeSet<String>,
-    /// Filters with the user's name or Client Identifier that may belong to others too.
+    /// Filters that contain the username or client ID, but may be shared with other users.
     pub uncertain_topics: BTreeSet<String>,
     /// The user's events in this broker's timeline, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -85,13 +85,13 @@ pub struct Person {
 pub struct PersonRecord {
     /// The record's owner.
     pub owner: String,
-    /// The object or file that it comes from.
+    /// The resource or file that defines the record.
     pub origin: String,
-    /// Its content, one fact each.
+    /// The record's content, one attribute per entry.
     pub facts: Vec<String>,
 }
 
-/// The places where a broker keeps messages.
+/// Where a broker stores a message.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -103,7 +103,7 @@ pub enum MessagePlace {
     QueuedForOthers,
     /// The will of one of the user's sessions.
     Will,
-    /// The messages to `$delayed`.
+    /// The delayed messages (`$delayed`).
     Delayed,
     /// The retained messages.
     Retained,
@@ -114,16 +114,16 @@ pub enum MessagePlace {
 /// One page of an export.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonMessages {
-    /// It may be empty although `next` is set.
+    /// The messages. May be empty even if `next` is set.
     pub messages: Vec<PersonMessage>,
-    /// `None` on the last page.
+    /// The cursor for the next page; `null` on the last page.
     pub next: Option<PersonCursor>,
 }
 
 /// A message in an export.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PersonMessage {
-    /// The place where it is kept.
+    /// Where the message is stored.
     pub place: MessagePlace,
     /// The Topic Name.
     pub topic: String,
@@ -134,7 +134,8 @@ pub struct PersonMessage {
     /// The payload, if it is text of at most 1 MiB.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<String>,
-    /// Any other payload. A message above 8 MiB has neither, and no properties.
+    /// Any other payload, in Base64. Messages over 8 MiB are exported without payload or
+    /// properties.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_base64: Option<String>,
     /// The User Properties.
@@ -145,6 +146,6 @@ pub struct PersonMessage {
 /// The progress of an erasure.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Forgotten {
-    /// The `after` of the next request; `None` when the erasure is complete.
+    /// The `after` of the next request; `null` when the erasure is complete.
     pub next: Option<PersonCursor>,
 }

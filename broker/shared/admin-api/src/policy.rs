@@ -1,11 +1,11 @@
-//! The answer to a change of the policy. The change itself, the digests and a bucket's keys are
-//! `broker_policy`'s own types.
+//! The response to a policy change. `broker_policy` defines the types for changes, digests and
+//! bucket keys.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A policy change is committed and applied on the broker that answers; when each broker enforces
-/// it shows in its status.
+/// A policy change was committed, and applied on the responding broker. Each broker's status
+/// reports when it is enforced there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyChangeApplied {
     /// The revision after the change.

@@ -1,24 +1,24 @@
-//! What a broker says of other CAs' revocation lists, and of OCSP.
+//! The status of external CRLs and OCSP checks.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// One file or URL of revocation lists, one responder, or one staple.
+/// The status of one CRL file or URL, OCSP responder or OCSP staple.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RevocationCheck {
     /// `list`, `ocsp` or `staple`.
     pub check: String,
-    /// Whose it is: `tls`, `listener NAME` or `source NAME`.
+    /// Where the check is configured: `tls`, `listener NAME` or `source NAME`.
     pub scope: String,
     /// The file, the URL without its query, or the subject of the stapled certificate.
     pub origin: String,
-    /// The certificates that it names as revoked.
+    /// The number of certificates reported as revoked.
     pub revoked: u64,
-    /// When what is in use runs out, Unix seconds; `None`: never, or nothing is in use.
+    /// When the loaded data expires, in Unix seconds; `null` if it never does or none is loaded.
     pub next_update: Option<i64>,
-    /// What is out of date or missing, and what follows for clients; `None`: it is current.
+    /// Describes stale or missing data and the impact on clients; `null` if up to date.
     pub stale: Option<String>,
-    /// Why the latest attempt to refresh it failed; `None` after a success.
+    /// Why the last refresh failed; `null` after a success.
     pub failure: Option<String>,
 }

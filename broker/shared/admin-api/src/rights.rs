@@ -1,13 +1,13 @@
-//! Users, groups and roles as people read and edit them. No hash leaves a broker here.
+//! Types for reading and editing users, groups and roles. They never expose password hashes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The three kinds of records that give rights.
+/// The kinds of access control record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RightsKind {
-    /// A name that clients connect with.
+    /// An MQTT user.
     User,
     /// A set of roles that users share.
     Group,
@@ -15,11 +15,11 @@ pub enum RightsKind {
     Role,
 }
 
-/// The writer of a record.
+/// The component that manages a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordOwner {
-    /// The operator, from objects such as `MqttUser`.
+    /// The operator, from resources such as `MqttUser`.
     Operator,
     /// Dynamic security: a cluster's records, or a stand-alone broker's document.
     Dynsec,
@@ -29,30 +29,30 @@ pub enum RecordOwner {
     Console,
 }
 
-/// Where a record comes from.
+/// Where a record is defined.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordSource {
-    /// Its writer.
+    /// The component that manages the record.
     pub owner: RecordOwner,
-    /// Its object or files, such as `MqttAcl iot/pumps`; empty if none is known.
+    /// The defining resource or files, such as `MqttAcl iot/pumps`; empty if unknown.
     pub origin: String,
-    /// Whether an administrator can change it here.
+    /// Whether an administrator can edit the record through this API.
     pub editable: bool,
 }
 
-/// Asks for a page of records, in the order of their names.
+/// Requests a page of records, sorted by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RightsQuery {
-    /// Their kind.
+    /// The kind of record to list.
     pub kind: RightsKind,
-    /// Only names that contain this.
+    /// A substring of the name.
     #[serde(default)]
     pub search: String,
-    /// The last name of the page before.
+    /// The last name on the previous page.
     #[serde(default)]
     pub after: Option<String>,
-    /// From 1 to 1,000; 100 if absent.
+    /// Maximum number of rows: 1 to 1,000, default 100.
     #[serde(default)]
     pub limit: Option<u32>,
 }
@@ -60,13 +60,13 @@ pub struct RightsQuery {
 /// A page of records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RightsList {
-    /// By name.
+    /// The records, sorted by name.
     pub rows: Vec<RightsRow>,
     /// Whether further rows follow.
     pub more: bool,
-    /// All records of this kind, whatever the search.
+    /// The number of records of this kind, ignoring `search`.
     pub total: u64,
-    /// Why no record can be created here; `None` if an administrator can.
+    /// Why records cannot be created through this API; `null` if an administrator can create them.
     pub cannot_create: Option<String>,
 }
 
@@ -75,14 +75,14 @@ pub struct RightsList {
 pub struct RightsRow {
     /// Its name.
     pub name: String,
-    /// Its title for people.
+    /// The display name.
     pub title: String,
-    /// Where it comes from.
+    /// Where the record is defined.
     #[serde(flatten)]
     pub source: RecordSource,
     /// Whether it is a suspended user.
     pub disabled: bool,
-    /// How a user can log in.
+    /// A user's authentication methods.
     pub logins: Vec<UserCredential>,
     /// The first 10 groups of a user.
     pub groups: Vec<String>,
@@ -92,7 +92,7 @@ pub struct RightsRow {
     pub acls: u64,
 }
 
-/// A way for a user to prove its name.
+/// An authentication method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UserCredential {
@@ -104,7 +104,7 @@ pub enum UserCredential {
     Certificate,
 }
 
-/// Names one record.
+/// Identifies a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RightsName {
@@ -117,28 +117,28 @@ pub struct RightsName {
 /// One record. Exactly one of `user`, `group` and `role` is set.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RightsRecord {
-    /// Where it comes from.
+    /// Where the record is defined.
     #[serde(flatten)]
     pub source: RecordSource,
-    /// Why it is not editable, with the place to change it.
+    /// Why the record is read-only, and where to change it instead.
     pub cannot_edit: Option<String>,
-    /// Changes with the record. An edit that names it overwrites nobody's change.
+    /// The record's version. Include it in an edit to avoid overwriting concurrent changes.
     pub version: String,
     /// The user.
     pub user: Option<UserSpec>,
-    /// How the user can log in.
+    /// The user's authentication methods.
     pub logins: Vec<UserCredential>,
     /// The group.
     pub group: Option<GroupSpec>,
     /// The role.
     pub role: Option<RoleSpec>,
-    /// The first 100 users that are members of the group, or hold the role themselves.
+    /// The first 100 users that are in the group, or are assigned the role directly.
     pub users: Vec<String>,
-    /// The first 100 groups that hold the role.
+    /// The first 100 groups that are assigned the role.
     pub groups: Vec<String>,
-    /// Whether one of those two lists is cut.
+    /// Whether `users` or `groups` is truncated.
     pub more: bool,
-    /// YAML of an `MqttUser` or `MqttAcl` for it. Comments say what a manifest can't express.
+    /// The equivalent `MqttUser` or `MqttAcl` in YAML. Comments note unsupported settings.
     pub manifest: String,
 }
 
@@ -146,21 +146,21 @@ pub struct RightsRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserSpec {
-    /// The name that it connects with.
+    /// The username.
     pub name: String,
-    /// A title for people.
+    /// The display name.
     #[serde(default)]
     pub title: String,
-    /// A description for people.
+    /// A free-text description.
     #[serde(default)]
     pub description: String,
-    /// A suspended user is disconnected and refused.
+    /// Suspends the user: clients are disconnected and logins are rejected.
     #[serde(default)]
     pub disabled: bool,
-    /// The client identifiers that it may take, as `pump-17` or `pump-*`; empty: any.
+    /// The allowed client IDs, such as `pump-17` or `pump-*`. Empty allows any.
     #[serde(default)]
     pub client_ids: Vec<String>,
-    /// Its own roles. They are asked before those of its groups.
+    /// Directly assigned roles. They are evaluated before group roles.
     #[serde(default)]
     pub roles: Vec<RankedName>,
     /// Its groups.
@@ -168,27 +168,27 @@ pub struct UserSpec {
     pub groups: Vec<RankedName>,
 }
 
-/// A role or a group, as a record holds it.
+/// A reference to a role or group, with a priority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RankedName {
     /// Its name.
     pub name: String,
-    /// A higher one is asked first. From -100,000 to 100,000; -1 if absent.
+    /// Higher priorities are evaluated first. From -100,000 to 100,000, default -1.
     #[serde(default)]
     pub priority: Option<i32>,
 }
 
-/// A group. Its members name it in their own records.
+/// A group. Membership is stored in the user records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupSpec {
     /// Its name.
     pub name: String,
-    /// A title for people.
+    /// The display name.
     #[serde(default)]
     pub title: String,
-    /// A description for people.
+    /// A free-text description.
     #[serde(default)]
     pub description: String,
     /// The roles of every member.
@@ -202,36 +202,36 @@ pub struct GroupSpec {
 pub struct RoleSpec {
     /// Its name.
     pub name: String,
-    /// A title for people.
+    /// The display name.
     #[serde(default)]
     pub title: String,
-    /// A description for people.
+    /// A free-text description.
     #[serde(default)]
     pub description: String,
     /// Whether it denies every subscription with `+` or `#`.
     #[serde(default)]
     pub denies_wildcards: bool,
-    /// Among equal priorities, an earlier one is asked first.
+    /// The ACLs. Equal priorities are evaluated in list order.
     #[serde(default)]
     pub acls: Vec<AclSpec>,
 }
 
-/// One rule of a role.
+/// One ACL of a role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AclSpec {
-    /// What it is about.
+    /// The action that the ACL applies to.
     pub action: AclAction,
-    /// A topic filter. A level `%u` stands for the username, and `%c` for the client identifier.
+    /// A topic filter. A `%u` level is replaced by the username, and `%c` by the client ID.
     pub topic: String,
     /// Whether it allows or denies.
     pub allow: bool,
-    /// A higher one is asked first. From -100,000 to 100,000.
+    /// Higher priorities are evaluated first. From -100,000 to 100,000.
     #[serde(default)]
     pub priority: i32,
 }
 
-/// What an ACL is about.
+/// The action that an ACL applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum AclAction {
@@ -247,34 +247,34 @@ pub enum AclAction {
     Unsubscribe,
     /// A client unsubscribes from exactly this filter.
     UnsubscribeLiteral,
-    /// A client reads the past of these topics from a stream.
+    /// A client replays these topics from a stream.
     Replay,
 }
 
-/// Creates or changes a user.
+/// Creates or updates a user.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserEdit {
-    /// The user as it shall be.
+    /// The desired state of the user.
     pub user: UserSpec,
-    /// `"keep"` if absent.
+    /// The password change. Defaults to `"keep"`.
     #[serde(default)]
     pub password: PasswordEdit,
-    /// The version that was read, or `""` for a record that must be new. If absent, any will do.
+    /// The expected version, or `""` if the record must not exist. If omitted, it is not checked.
     #[serde(default)]
     pub version: Option<String>,
 }
 
-/// What becomes of a user's password.
+/// A change to a user's password.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PasswordEdit {
-    /// It stays. A new user has none.
+    /// Keeps the password. A new user has none.
     #[default]
     Keep,
-    /// The user has none afterwards.
+    /// Removes the password.
     Remove,
-    /// It becomes this one. The user's clients are disconnected.
+    /// Sets the password and disconnects the user's clients.
     Set(String),
 }
 
@@ -288,56 +288,56 @@ impl std::fmt::Debug for PasswordEdit {
     }
 }
 
-/// Creates or changes a group.
+/// Creates or updates a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupEdit {
-    /// The group as it shall be.
+    /// The desired state of the group.
     pub group: GroupSpec,
-    /// The version that was read, or `""` for a record that must be new. If absent, any will do.
+    /// The expected version, or `""` if the record must not exist. If omitted, it is not checked.
     #[serde(default)]
     pub version: Option<String>,
 }
 
-/// Creates or changes a role.
+/// Creates or updates a role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleEdit {
-    /// The role as it shall be.
+    /// The desired state of the role.
     pub role: RoleSpec,
-    /// The version that was read, or `""` for a record that must be new. If absent, any will do.
+    /// The expected version, or `""` if the record must not exist. If omitted, it is not checked.
     #[serde(default)]
     pub version: Option<String>,
 }
 
-/// An edit is stored and in force.
+/// An edit was stored and applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RightsChanged {
     /// The brokers that have not confirmed that they enforce it.
     pub unconfirmed_brokers: Vec<String>,
 }
 
-/// Asks for all rights of a client.
+/// Requests a client's effective permissions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EffectiveRequest {
-    /// The user; `None` for an anonymous client.
+    /// The user; `null` for an anonymous client.
     #[serde(default)]
     pub username: Option<String>,
-    /// The client identifier.
+    /// The client ID.
     pub client_id: String,
 }
 
-/// The rights of a client.
+/// A client's effective permissions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EffectiveRights {
-    /// Why it can't connect at all.
+    /// Why the client cannot connect, if it cannot.
     pub refusal: Option<String>,
-    /// The source of identity that knows the user, with its groups there.
+    /// The identity provider and groups of an external user.
     pub identity: Option<crate::OutsideIdentity>,
-    /// Its roles, in the order in which they are asked. The first ACL that matches decides.
+    /// The client's roles, in evaluation order. The first matching ACL decides.
     pub roles: Vec<EffectiveRole>,
-    /// Whether ACLs are left out, because there are more than 1,000.
+    /// Whether the ACLs were truncated to 1,000.
     pub more: bool,
     /// The actions that are allowed where no ACL matches.
     pub allowed_by_default: Vec<crate::AccessAction>,
@@ -348,10 +348,10 @@ pub struct EffectiveRights {
 pub struct EffectiveRole {
     /// Its name.
     pub name: String,
-    /// Where it comes from; `None` if a source of identity grants it.
+    /// Where the role is defined; `null` if an identity provider grants it.
     pub source: Option<RecordSource>,
     /// Whether it denies every subscription with `+` or `#`.
     pub denies_wildcards: bool,
-    /// Its ACLs. Those of one action are in the order in which they are asked.
+    /// The role's ACLs, in evaluation order for each action.
     pub acls: Vec<AclSpec>,
 }

@@ -1,4 +1,4 @@
-//! Roles of the API's callers, and the tokens and bindings that give them.
+//! Admin API roles, tokens and certificate bindings.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,25 +9,26 @@ use serde::{Deserialize, Serialize};
 /// The common name of the operator's certificate. No binding may limit it.
 pub const OPERATOR_COMMON_NAME: &str = "mqtt-operator";
 
-/// Longest common name that brokers read.
+/// Maximum length of a common name that brokers accept.
 pub const COMMON_NAME_BYTES_MAX: usize = 256;
 
-/// Begins an organisational unit (OU) that names a role, and an organisation (O) that names a cluster.
+/// Prefix of an organisational unit (OU) that specifies a role, and of an organisation (O) that
+/// specifies a cluster.
 const PREFIX: &str = "dunlin:";
 
-/// Whether brokers take this common name as the name of a caller.
+/// Whether brokers accept this common name as a caller name.
 #[must_use]
 pub fn is_common_name(name: &str) -> bool {
     (1..=COMMON_NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
 }
 
-/// The organisation that limits a certificate to one of the clusters that share an authority.
+/// The organisation that restricts a certificate to one of several clusters that share a CA.
 #[must_use]
 pub fn cluster_organisation(cluster_id: &str) -> String {
     format!("{PREFIX}{cluster_id}")
 }
 
-/// Whether a certificate's organisation limits it to another cluster than this one.
+/// Whether a certificate's organisation restricts it to a different cluster.
 #[must_use]
 pub fn names_other_cluster(organisation: &str, cluster_id: &str) -> bool {
     named(organisation).is_some_and(|id| !id.eq_ignore_ascii_case(cluster_id))
@@ -37,7 +38,7 @@ fn named(attribute: &str) -> Option<String> {
     attribute.trim().to_ascii_lowercase().strip_prefix(PREFIX).map(str::to_owned)
 }
 
-/// The rights of a caller. Each role includes the ones before it.
+/// A caller's permission level. Each role includes the preceding ones.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
@@ -45,9 +46,9 @@ fn named(attribute: &str) -> Option<String> {
 pub enum AdminRole {
     /// Reads status, metrics and clients, but no payloads and no hashes.
     Viewer,
-    /// Also disconnects clients, drains brokers, moves leadership and reads the audit trail.
+    /// Also disconnects clients, drains brokers, transfers leadership and reads the audit trail.
     Operator,
-    /// Does everything.
+    /// Has full access.
     Administrator,
 }
 
@@ -55,7 +56,7 @@ impl AdminRole {
     /// All roles, the lowest first.
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Administrator];
 
-    /// The first feature level with roles. An older broker takes every caller for an administrator.
+    /// The feature level that introduced roles. Older brokers treat all callers as administrators.
     pub const FEATURE_LEVEL: u32 = 4;
 
     /// The role's name, as in JSON.
@@ -74,8 +75,8 @@ impl AdminRole {
         format!("{PREFIX}{self}")
     }
 
-    /// The role of a certificate with these organisational units: the lowest that they name, or
-    /// administrator if they name none. An unknown role gives `None`, so a typo opens nothing.
+    /// Returns the lowest role in a certificate's organisational units, or administrator if they
+    /// specify none. Returns `None` for an unknown role, so a typo grants no access.
     pub fn of_units<'a>(units: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let roles = units.into_iter().filter_map(named).map(|name| name.parse().ok());
         roles.min().unwrap_or(Some(Self::Administrator))
@@ -97,7 +98,7 @@ impl FromStr for AdminRole {
     }
 }
 
-/// Answer to `GET /v1/whoami`.
+/// Response to `GET /v1/whoami`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WhoAmI {
     /// The caller's name in the audit trail: a certificate's common name, or `token:NAME`.
@@ -112,7 +113,7 @@ pub struct WhoAmI {
 pub struct TokenRequest {
     /// 1 to 63 lower-case letters, digits, `-` and `.`.
     pub name: String,
-    /// The role of its bearer.
+    /// The role that the token grants.
     pub role: AdminRole,
     /// From 1 second to 3650 days; 90 days if absent.
     #[serde(default)]
@@ -124,15 +125,15 @@ pub struct TokenRequest {
 pub struct TokenSummary {
     /// Its name.
     pub name: String,
-    /// The role of its bearer.
+    /// The role that the token grants.
     pub role: AdminRole,
     /// When it was created, Unix seconds.
     pub created_at: i64,
-    /// The first second in which it is refused, Unix seconds.
+    /// The expiry time, in Unix seconds.
     pub expires_at: i64,
 }
 
-/// A new token. It has no `Debug`, because it holds the secret.
+/// A new token. It is secret and must not be logged.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct TokenCreated {
     /// The value for `Authorization: Bearer`. The brokers keep only its hash.
@@ -142,26 +143,26 @@ pub struct TokenCreated {
     pub summary: TokenSummary,
 }
 
-/// Limits all certificates with one common name. It never raises a certificate's own role.
+/// Caps the role of all certificates with a given common name. It never raises a role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateBinding {
     /// The common name.
     pub name: String,
-    /// The highest role; `null` locks the certificates out. The key is required.
+    /// The maximum role; `null` denies all access. This field is required.
     #[serde(deserialize_with = "Option::deserialize")]
     pub role: Option<AdminRole>,
 }
 
-/// Names a token to revoke, or a binding to remove.
+/// Identifies an object by name, such as a token to revoke or a binding to remove.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
-    /// The token's name, or the binding's common name.
+    /// The object's name. For a binding, the common name.
     pub name: String,
 }
 
-/// Answer to a committed change of a token or a binding.
+/// The result of a committed change to a token or binding.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RoleChanged {
     /// Whether every serving broker has confirmed the change. The others follow as they catch up.

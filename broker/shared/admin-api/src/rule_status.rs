@@ -1,4 +1,4 @@
-//! The state of rules, sinks, bridges, schemas, extensions and streams, and dead letters.
+//! The status of rules, sinks, bridges, schemas, extensions and streams, and dead letter types.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -32,13 +32,13 @@ pub enum IntegrationKind {
     Sink,
     /// A connection to another broker.
     Bridge,
-    /// Checks payloads. Only a broker's status lists it among the integrations.
+    /// Validates payloads. Listed as an integration only in the broker status.
     Schema,
-    /// A WebAssembly module. Only a broker's status lists it among the integrations.
+    /// A WebAssembly module. Listed as an integration only in the broker status.
     Extension,
-    /// Keeps messages for replay. Only a broker's status lists it among the integrations.
+    /// Stores messages for replay. Listed as an integration only in the broker status.
     Stream,
-    /// A kind that a newer broker knows.
+    /// An unrecognised kind from a newer broker.
     #[serde(other)]
     Unknown,
 }
@@ -59,26 +59,26 @@ impl IntegrationKind {
     }
 }
 
-/// What an integration does on one broker. A later state outweighs an earlier one.
+/// An integration's state on one broker. Later states take precedence when reports are merged.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 pub enum IntegrationState {
-    /// It is in force, and another broker runs it.
+    /// Active, and running on another broker.
     Standby,
-    /// It is in force and runs here. Its target may be down: see [`IntegrationStatus::connected`].
+    /// Active, and running on this broker. The target may still be down: see `connected`.
     Running,
-    /// This version is not in force yet.
+    /// This version is not active yet.
     #[default]
     Starting,
-    /// It can't run here, and its messages wait. [`IntegrationStatus::problem`] says why.
+    /// Cannot run on this broker, so messages stay queued. See `problem` for the cause.
     Failed,
-    /// A state that a newer broker knows.
+    /// An unrecognised state from a newer broker.
     #[serde(other)]
     Unknown,
 }
 
-/// One integration, as one broker sees it.
+/// An integration's status on one broker.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct IntegrationStatus {
@@ -86,22 +86,22 @@ pub struct IntegrationStatus {
     pub kind: IntegrationKind,
     /// The name of its record.
     pub name: String,
-    /// The digest of the body of the record that this status describes.
+    /// The digest of the record body that this status refers to.
     pub version: String,
-    /// What it does here.
+    /// The state on this broker.
     pub state: IntegrationState,
-    /// Whether its targets take messages; `None` before the first attempt and on standby.
+    /// Whether its targets accept messages; `null` before the first attempt and on standby.
     pub connected: Option<bool>,
-    /// Why it has failed or is not connected now.
+    /// The cause of the current failure or disconnection.
     pub problem: Option<String>,
-    /// The latest problem or reason for a dead letter. It stays after the recovery.
+    /// The latest error or dead-letter reason. It is kept after recovery.
     pub last_error: Option<IntegrationError>,
-    /// This broker's work since its start. Add up the brokers.
+    /// Counters since this broker started. Sum them over all brokers for cluster totals.
     pub counts: IntegrationCounts,
-    /// The queue of a rule or a bridge, or a schema's flagged messages, in the whole cluster. Every
-    /// broker reports the same one.
+    /// The cluster-wide queue of a rule or bridge, or a schema's flagged messages. All brokers
+    /// report the same queue.
     pub queue: Option<QueueStatus>,
-    /// Its dead letters in the whole cluster.
+    /// The cluster-wide dead-letter queue.
     pub dead_letters: Option<QueueStatus>,
     /// A schema's counters on this broker. A broker's status has only the newest failure.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -109,17 +109,17 @@ pub struct IntegrationStatus {
     /// An extension's counters on this broker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub extension: Option<ExtensionTally>,
-    /// A stream's contents and groups, in the whole cluster.
+    /// A stream's cluster-wide contents and consumer groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<StreamStatus>,
-    /// What a rule has yet to take from its stream into its queue, in the whole cluster.
+    /// The stream messages that a rule has not yet queued, cluster-wide.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog: Option<StreamBacklog>,
 }
 
 impl IntegrationStatus {
-    /// Joins the reports of several brokers into one for each integration, ordered by kind and name.
-    /// The worst state wins. `version` is empty where the brokers differ.
+    /// Merges the brokers' reports into one per integration, sorted by kind and name. The worst
+    /// state wins. `version` is empty if the brokers differ.
     pub fn merge<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<Self> {
         let mut merged = BTreeMap::<_, Self>::new();
         for report in reports {
@@ -169,7 +169,7 @@ pub struct IntegrationList {
 /// An error and its time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IntegrationError {
-    /// What went wrong.
+    /// The error message.
     pub message: String,
     /// When it last happened, Unix seconds.
     pub at: i64,
@@ -179,18 +179,18 @@ pub struct IntegrationError {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct IntegrationCounts {
-    /// Messages that a rule took from its queue, or that a bridge got from the far side.
+    /// Messages that a rule read from its queue, or that a bridge received from the remote broker.
     pub received: u64,
-    /// Messages for which a rule's SQL gave at least one row.
+    /// Messages for which a rule's SQL returned at least one row.
     pub matched: u64,
-    /// Messages that all actions of a rule took, rows that a sink took, or messages that the far
-    /// side of a bridge took.
+    /// Messages accepted by all of a rule's actions or by a bridge's remote broker, or rows
+    /// accepted by a sink.
     pub delivered: u64,
-    /// Dead letters of a rule or a bridge, or rows that a sink refused for good.
+    /// Dead letters of a rule or bridge, or rows that a sink rejected permanently.
     pub failed: u64,
-    /// Messages that a bridge left out, such as echoes and expired ones.
+    /// Messages that a bridge skipped, such as echoes and expired messages.
     pub skipped: u64,
-    /// Attempts that failed and were repeated.
+    /// Failed attempts that were retried.
     pub retries: u64,
 }
 
@@ -205,13 +205,13 @@ impl AddAssign for IntegrationCounts {
     }
 }
 
-/// How full a queue is.
+/// A queue's size and limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueueStatus {
-    /// Waiting messages, including those in flight.
+    /// Queued messages, including those in flight.
     pub messages: u64,
-    /// Their size.
+    /// The total size of the queued messages.
     pub bytes: u64,
     /// The limit of `messages`.
     pub messages_max: u64,
@@ -227,12 +227,12 @@ pub struct QueueStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeadLetterRequest {
-    /// `rule` if absent.
+    /// The kind of integration. Defaults to `rule`.
     #[serde(default)]
     pub kind: IntegrationKind,
     /// The name of the record.
     pub name: String,
-    /// How many. If absent, a list has 100, and replay and discard take all.
+    /// Maximum number of dead letters. Defaults to 100 for listing, and all for replay and discard.
     #[serde(default)]
     pub limit: Option<u64>,
 }
@@ -240,9 +240,9 @@ pub struct DeadLetterRequest {
 /// The oldest dead letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetterList {
-    /// How many are kept.
+    /// The number of stored dead letters.
     pub total: u64,
-    /// At most 1,000 of them, oldest first.
+    /// Up to 1,000 dead letters, oldest first.
     pub letters: Vec<DeadLetter>,
 }
 
@@ -254,11 +254,11 @@ pub struct DeadLetter {
     pub id: u64,
     /// Its original topic.
     pub topic: String,
-    /// Its publisher.
+    /// The publisher's client ID.
     pub client_id: String,
     /// When it was published, Unix seconds.
     pub published_at: i64,
-    /// The action that failed, counted from 1; `None` if no action ran.
+    /// The action that failed, counted from 1; `null` if no action ran.
     pub action: Option<u32>,
     /// Why it failed.
     pub reason: String,
@@ -273,8 +273,8 @@ pub struct DeadLetter {
 pub struct DeadLettersTaken {
     /// Dead letters that were queued again, or discarded.
     pub taken: u64,
-    /// Selected ones that are left, because the request's time or the queue's room ran out. Repeat
-    /// the request with this limit.
+    /// Selected dead letters left unprocessed because the request timed out or the queue filled up.
+    /// Repeat the request with this value as `limit`.
     pub remaining: u64,
 }
 

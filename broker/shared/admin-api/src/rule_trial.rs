@@ -1,11 +1,11 @@
-//! The definitions of rules, sinks and bridges, and trials of SQL.
+//! Definitions of rules, sinks and bridges, and dry runs of rule SQL.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{IntegrationKind, RecordSource};
 
-/// Names a rule, a sink or a bridge.
+/// Identifies a rule, sink or bridge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct IntegrationName {
@@ -15,10 +15,10 @@ pub struct IntegrationName {
     pub name: String,
 }
 
-/// What a rule, a sink or a bridge does. It holds no credentials, headers or paths of URLs.
+/// The definition of a rule, sink or bridge, without credentials, headers or URL paths.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IntegrationDefinition {
-    /// Where it comes from.
+    /// Where the integration is defined.
     #[serde(flatten)]
     pub source: RecordSource,
     /// A rule's query.
@@ -27,33 +27,33 @@ pub struct IntegrationDefinition {
     pub topics: Vec<String>,
     /// A rule's actions.
     pub actions: Vec<DefinedAction>,
-    /// The type and address of a sink's target, or the far side of a bridge.
+    /// The type and address of a sink's target, or a bridge's remote broker.
     pub target: Option<String>,
-    /// The topic of a rule's or a bridge's dead letters.
+    /// The dead-letter topic of a rule or bridge.
     pub dead_letter_topic: Option<String>,
 }
 
 /// One action of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DefinedAction {
-    /// The action in words.
+    /// A description of the action.
     pub text: String,
-    /// The sink or bridge that it uses; `None` if it publishes here.
+    /// The sink or bridge that the action uses; `null` if it republishes locally.
     pub uses: Option<IntegrationName>,
 }
 
-/// Tries a query on messages. Nothing is sent or stored.
+/// Tests a query against sample messages. Nothing is sent or stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RuleTestRequest {
     /// The query.
     pub sql: String,
-    /// At most 100. Without any, the query is only checked.
+    /// Up to 100 samples. If empty, the query is only validated.
     #[serde(default)]
     pub messages: Vec<RuleSample>,
 }
 
-/// A message to try. An event is a message on its topic, with its fields as a JSON object.
+/// A sample message. For an event, use its topic and a JSON object of its fields as the payload.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RuleSample {
@@ -62,10 +62,10 @@ pub struct RuleSample {
     /// Its payload, in Base64.
     #[serde(default)]
     pub payload_base64: String,
-    /// The publisher's client identifier.
+    /// The publisher's client ID.
     #[serde(default)]
     pub client_id: String,
-    /// The publisher's user.
+    /// The publisher's username.
     #[serde(default)]
     pub username: Option<String>,
     /// 0, 1 or 2.
@@ -79,35 +79,35 @@ pub struct RuleSample {
     pub user_properties: Vec<(String, String)>,
 }
 
-/// The result of a trial.
+/// The result of a rule test.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RuleTestResult {
-    /// The first mistake in the query. The lists are empty then.
+    /// The first error in the query. If set, the lists are empty.
     pub error: Option<SqlMistake>,
-    /// The topic filters of FROM.
+    /// The topic filters in the FROM clause.
     pub filters: Vec<String>,
-    /// The topics of the events of FROM.
+    /// The event topics in the FROM clause.
     pub events: Vec<String>,
-    /// One for each message, in their order.
+    /// One result per message, in request order.
     pub results: Vec<SampleResult>,
 }
 
-/// A mistake in a query.
+/// An error in a query.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SqlMistake {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: u64,
-    /// The character in that line, from 1.
+    /// The column in characters, starting at 1.
     pub column: u64,
-    /// What is wrong, and what to change.
+    /// A description of the error and how to fix it.
     pub message: String,
 }
 
-/// What a query makes of one message.
+/// A query's result for one message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SampleResult {
-    /// Each row as the JSON text that a target gets.
+    /// Each row as the JSON text that a target would receive.
     pub rows: Vec<String>,
-    /// Why there are no rows, or why some are left out.
+    /// Why there are no rows, or why some are omitted.
     pub reason: Option<String>,
 }

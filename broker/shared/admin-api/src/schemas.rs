@@ -1,43 +1,43 @@
-//! Schemas: their state, their failures, and trials.
+//! Schema status, validation failures and dry runs.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{Payload, RecordSource, RuleSample};
 
-/// What became of a message that failed.
+/// How a validation failure was handled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum SchemaOutcome {
-    /// Nobody got it.
+    /// The message was rejected.
     #[default]
     Refused,
-    /// It went to another topic.
+    /// The message was diverted to another topic.
     Diverted,
-    /// It was delivered, and is kept for review.
+    /// The message was delivered, and stored for review.
     Flagged,
-    /// Nobody got it, and its publisher's connection was closed.
+    /// The message was rejected and its publisher disconnected.
     Disconnected,
-    /// There was no message: a connection ended with too few.
+    /// Only recorded: a connection closed after publishing too few messages.
     Noted,
 }
 
-/// The counters and last failures of a schema, since each broker's start.
+/// A schema's counters and recent failures since each broker started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SchemaTally {
-    /// Messages that passed.
+    /// Messages that passed validation.
     pub passed: u64,
-    /// All failures.
+    /// Validation failures.
     pub failed: u64,
-    /// Each version, ordered by number.
+    /// Counters per version, sorted by version number.
     pub versions: Vec<VersionTally>,
-    /// The newest first. They quote no payload.
+    /// Recent failures, newest first. They contain no payload data.
     pub last_failures: Vec<SchemaFailure>,
 }
 
 impl SchemaTally {
-    /// The last failures that are kept of a schema.
+    /// Recent failures kept per schema.
     pub const FAILURES_MAX: usize = 20;
 
     /// Adds the counters of another worker or broker, and keeps the newest failures of both.
@@ -60,31 +60,31 @@ impl SchemaTally {
     }
 }
 
-/// The messages of one version. A message counts for the highest version that it fits.
+/// Counters for one schema version. A message counts towards the highest version that it matches.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct VersionTally {
-    /// Its number.
+    /// The version number.
     pub version: u32,
-    /// Messages that passed by it.
+    /// Messages that matched this version.
     pub passed: u64,
-    /// When the last one came, Unix seconds.
+    /// When the last matching message arrived, in Unix seconds.
     pub last_seen: Option<i64>,
 }
 
-/// One failure.
+/// A validation failure.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SchemaFailure {
     /// When it happened, Unix milliseconds.
     pub at_ms: i64,
-    /// The start of the message's topic.
+    /// The message's topic, possibly truncated.
     pub topic: String,
-    /// The start of its publisher's client identifier.
+    /// The publisher's client ID, possibly truncated.
     pub client_id: String,
-    /// The field and its fault. It quotes no value.
+    /// The invalid field and the error, without the field's value.
     pub reason: String,
-    /// What became of the message.
+    /// How the failure was handled.
     pub outcome: SchemaOutcome,
 }
 
@@ -100,37 +100,37 @@ pub struct SchemaList {
 pub struct SchemaSummary {
     /// Its name.
     pub name: String,
-    /// Where it comes from.
+    /// Where the schema is defined.
     #[serde(flatten)]
     pub source: RecordSource,
     /// Its topic filters.
     pub topics: Vec<String>,
-    /// The formats of its versions, each once, such as `JSON Schema`.
+    /// The distinct formats of its versions, such as `JSON Schema`.
     pub formats: Vec<String>,
-    /// What becomes of a message that fails.
+    /// How invalid messages are handled.
     pub on_failure: SchemaOutcome,
-    /// Whether every broker that answered checks messages by this very record.
+    /// Whether all responding brokers enforce the current definition.
     pub is_enforced: bool,
-    /// Why a broker can't.
+    /// Why a broker cannot enforce the schema.
     pub problem: Option<String>,
     /// Its counters, with only the newest failure.
     pub tally: SchemaTally,
-    /// Flagged messages that wait for review.
+    /// Flagged messages awaiting review.
     pub flagged: u64,
 }
 
-/// One schema, whole.
+/// The details of a schema.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SchemaDetail {
-    /// Its row, with all last failures.
+    /// The summary, with all recent failures.
     pub summary: SchemaSummary,
     /// Its versions, ordered by number.
     pub versions: Vec<VersionDetail>,
-    /// What a new version must keep, as a manifest names it.
+    /// The compatibility mode for new versions, as written in a manifest.
     pub compatibility: String,
-    /// The SQL that changes messages.
+    /// The SQL that transforms messages.
     pub transform: Option<String>,
-    /// Its checks of a connection, in words.
+    /// Descriptions of the checks on client behaviour.
     pub behaviour: Vec<String>,
     /// The schema as a manifest in YAML.
     pub manifest: String,
@@ -139,15 +139,15 @@ pub struct SchemaDetail {
 /// The definition of one version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VersionDetail {
-    /// Its number.
+    /// The version number.
     pub version: u32,
-    /// Whether messages no longer pass by it.
+    /// Whether the version is retired and no longer accepts messages.
     pub retired: bool,
     /// Its definition.
     pub definition: SchemaDefinition,
 }
 
-/// The formats of payloads.
+/// Payload formats.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SchemaFormat {
@@ -162,13 +162,13 @@ pub enum SchemaFormat {
     SparkplugB,
 }
 
-/// The text of one definition.
+/// A schema definition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SchemaDefinition {
     /// Its format.
     pub format: SchemaFormat,
-    /// Its text. Sparkplug B and a descriptor set have none.
+    /// The source text; empty for Sparkplug B and descriptor sets.
     #[serde(default)]
     pub source: String,
     /// The name of a Protobuf message.
@@ -176,11 +176,11 @@ pub struct SchemaDefinition {
     pub message: String,
 }
 
-/// Tries a draft on messages. Nothing is enforced or stored.
+/// Tests a draft schema against sample messages. Nothing is enforced or stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SchemaTestRequest {
-    /// The schema whose next version the draft would be. The draft gets its imports and settings.
+    /// The schema that the draft is a new version of. The draft inherits its imports and settings.
     #[serde(default)]
     pub name: Option<String>,
     /// The topic filters for the manifest; default: those of that schema.
@@ -188,55 +188,55 @@ pub struct SchemaTestRequest {
     pub topics: Vec<String>,
     /// The draft.
     pub definition: SchemaDefinition,
-    /// At most 100. Without any, the draft is only checked.
+    /// Up to 100 samples. If empty, only the draft itself is checked.
     #[serde(default)]
     pub messages: Vec<RuleSample>,
 }
 
-/// The result of a trial.
+/// The result of a schema test.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SchemaTestResult {
-    /// Why the draft doesn't compile. The other fields are empty then.
+    /// The draft's compilation error. If set, the other fields are empty.
     pub error: Option<SchemaMistake>,
     /// The change that breaks the schema's compatibility.
     pub incompatible: Option<String>,
     /// Changes that are accepted, but may break a reader.
     pub warnings: Vec<String>,
-    /// For each message, why it doesn't fit the draft; `null` if it fits.
+    /// The validation error for each message; `null` if the message is valid.
     pub misfits: Vec<Option<String>>,
     /// The schema with the draft, as a manifest in YAML.
     pub manifest: String,
 }
 
-/// A mistake in a definition.
+/// An error in a schema definition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SchemaMistake {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: Option<u32>,
-    /// The character in that line, from 1.
+    /// The column in characters, starting at 1.
     pub column: Option<u32>,
-    /// What is wrong, and what to change.
+    /// A description of the error and how to fix it.
     pub message: String,
 }
 
-/// Messages to learn a schema from.
+/// Sample messages to infer a schema from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InferRequest {
-    /// At most 100.
+    /// Up to 100 samples.
     pub messages: Vec<RuleSample>,
 }
 
-/// A schema that messages fit.
+/// A schema inferred from sample messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Inferred {
     /// The definition.
     pub definition: SchemaDefinition,
-    /// How many of the messages are left out, because they are not of its format.
+    /// The number of samples skipped because they have a different format.
     pub skipped: u64,
 }
 
-/// A payload to read by the schemas of its topic.
+/// A payload to decode with its topic's schemas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DecodeRequest {
@@ -246,10 +246,10 @@ pub struct DecodeRequest {
     pub payload_base64: String,
 }
 
-/// A payload of Protobuf, Avro or Sparkplug B as JSON.
+/// A Protobuf, Avro or Sparkplug B payload decoded to JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Decoded {
-    /// What read it, such as `Protobuf, schema telemetry, version 2`.
+    /// The decoder used, such as `Protobuf, schema telemetry, version 2`.
     pub read_by: String,
     /// The payload as JSON.
     pub json: String,
@@ -261,7 +261,7 @@ pub struct Decoded {
 pub struct FlaggedRequest {
     /// The schema.
     pub name: String,
-    /// How many. If absent, a list has 100, and a discard takes all.
+    /// Maximum number of messages. Defaults to 100 for listing, and all for discard.
     #[serde(default)]
     pub limit: Option<u64>,
 }
@@ -269,24 +269,24 @@ pub struct FlaggedRequest {
 /// The oldest flagged messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FlaggedList {
-    /// How many are kept.
+    /// The number of stored flagged messages.
     pub total: u64,
     /// Oldest first.
     pub messages: Vec<FlaggedMessage>,
 }
 
-/// A message that failed and was delivered.
+/// A message that failed validation but was delivered.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FlaggedMessage {
-    /// Its number in the cluster.
+    /// The cluster-wide message ID.
     pub id: u64,
     /// When it was published, Unix milliseconds.
     pub at_ms: i64,
     /// Its topic.
     pub topic: String,
-    /// Its publisher.
+    /// The publisher's client ID.
     pub client_id: String,
-    /// The field and its fault.
+    /// The invalid field and the error.
     pub reason: String,
     /// Its payload.
     pub payload: Payload,

@@ -1,4 +1,4 @@
-//! What a broker says about itself: enough for the operator to plan and to report truthfully.
+//! The broker status, from which the operator plans changes and reports conditions.
 
 use std::collections::BTreeMap;
 
@@ -7,62 +7,62 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DrainStatus, NodeId};
 
-/// Answer to `GET /v1/status`. Facts of one moment, as this broker sees them.
+/// Response to `GET /v1/status`: this broker's current view.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct BrokerStatus {
     /// Name of the broker, e.g. `fleet-0`; the common name of its peer certificate.
     pub name: String,
-    /// Identity of its data directory.
+    /// The ID of the broker's data directory.
     pub node_id: NodeId,
-    /// The cluster it belongs to, as issued by the operator and kept in the data directory.
+    /// The cluster ID, issued by the operator and stored in the data directory.
     pub cluster_id: String,
     /// Version of the running binary, e.g. `0.1.0`.
     pub version: String,
-    /// Highest feature level that this binary knows: what it can read of log, snapshots and links.
+    /// The highest feature level this binary can read in the Raft log, snapshots and peer links.
     pub feature_level: u32,
-    /// The cluster's feature level, what its brokers write; 0: an older broker that does not say.
+    /// The feature level at which the cluster's brokers write; 0 from older brokers.
     #[serde(default)]
     pub cluster_feature_level: u32,
-    /// Where the broker stands in its life.
+    /// The lifecycle state.
     pub state: BrokerState,
-    /// Whether `/readyz` answers 200.
+    /// Whether `/readyz` returns 200.
     pub ready: bool,
-    /// Why it isn't ready, in words; empty when it is.
+    /// Why the broker is not ready; empty if it is.
     pub ready_message: String,
-    /// Consensus as this broker sees it.
+    /// This broker's view of the Raft group.
     pub raft: RaftStatus,
-    /// The rights in force.
+    /// The active access policy.
     pub policy: PolicyStatus,
-    /// Network connections of MQTT clients that are open now.
+    /// Open MQTT client connections.
     pub connections: u64,
-    /// How clients' attempts to connect have ended; `None`: an older broker that does not say.
+    /// Connection attempts by outcome. Older brokers omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connects: Option<Connects>,
-    /// Sessions held here, connected or not.
+    /// Sessions on this broker, connected or offline.
     pub sessions: u64,
-    /// How far a drain has come.
+    /// Drain progress.
     #[serde(default)]
     pub drain: DrainStatus,
-    /// Moves of some clients; `None`: an older broker that can make none.
+    /// Rebalancing activity. Omitted by older brokers, which do not support it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves: Option<crate::MoveStatus>,
-    /// SHA-256 of the configuration file in force, as the operator rendered it.
+    /// SHA-256 of the active configuration file, as rendered by the operator.
     pub config_digest: String,
-    /// Certificates and trust in force.
+    /// The active certificates and trusted CAs.
     pub certificates: CertificateStatus,
-    /// Links to the other brokers; none to itself.
+    /// Peer links to the other brokers.
     pub peers: Vec<PeerLink>,
-    /// The brokers to which the link has closed ten times within five minutes.
+    /// Peers whose link closed ten times within five minutes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unstable_links: Vec<String>,
     /// When the process started, Unix seconds.
     pub started_at: i64,
     /// Seconds since the process started.
     pub uptime_seconds: u64,
-    /// How full the broker is; `None` from an older broker.
+    /// Resource usage against limits; `null` from older brokers.
     #[serde(default)]
     pub usage: Option<crate::Usage>,
-    /// The sources of identity whose latest question has failed, each with the cause.
+    /// The identity providers whose last request failed, each with the cause.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failing_sources: BTreeMap<String, String>,
     /// Rules, sinks and bridges, ordered by kind and name.
@@ -70,7 +70,7 @@ pub struct BrokerStatus {
     pub integrations: Vec<crate::IntegrationStatus>,
 }
 
-/// Clients' attempts to connect since the process started.
+/// Client connection attempts since the process started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Connects {
     /// Accepted CONNECT packets.
@@ -79,25 +79,25 @@ pub struct Connects {
     pub failed: u64,
 }
 
-/// Where a broker stands in its life.
+/// A broker's lifecycle state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum BrokerState {
     /// Empty disk: waits to be bootstrapped or to be added as a learner.
     Uninitialised,
-    /// Has consensus state, but is not (or no longer) a member that has caught up.
+    /// Has Raft state, but is not currently a caught-up member.
     Joining,
     /// A member that has caught up and enforces a policy.
     Serving,
-    /// Moves its clients away and takes no new ones.
+    /// Disconnecting its clients and rejecting new ones.
     Draining,
-    /// A state that a newer broker knows.
+    /// An unrecognised state from a newer broker.
     #[serde(other)]
     Unknown,
 }
 
 impl BrokerStatus {
-    /// Whether this broker is of the version before feature levels: it can't take a vote away
-    /// without removing the member, and does not say who drains it.
+    /// Whether this broker predates feature levels. Such a broker cannot demote a voter, and does
+    /// not report who requested a drain.
     #[must_use]
     pub const fn is_of_first_version(&self) -> bool {
         self.cluster_feature_level == 0
@@ -118,18 +118,18 @@ impl BrokerState {
     }
 }
 
-/// A broker's part in the meta group.
+/// A broker's role in the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Role {
     /// Elected and acknowledged by a quorum.
     Leader,
-    /// A voter that follows, or that stands for election.
+    /// A follower or candidate.
     Follower,
-    /// Receives the log, has no vote.
+    /// Replicates the Raft log but does not vote.
     Learner,
     /// Not a member.
     None,
-    /// A role that a newer broker knows.
+    /// An unrecognised role from a newer broker.
     #[serde(other)]
     Unknown,
 }
@@ -148,18 +148,18 @@ impl Role {
     }
 }
 
-/// Consensus as one broker sees it.
+/// One broker's view of the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RaftStatus {
-    /// The broker's part.
+    /// The broker's Raft role.
     pub role: Role,
     /// Current term; 0 before the first.
     pub term: u64,
-    /// Who leads, as far as this broker knows.
+    /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// The leader: milliseconds since a quorum last acknowledged it. Others: `None`.
+    /// Milliseconds since a quorum last acknowledged this leader; `null` on other brokers.
     pub quorum_acknowledged_ms_ago: Option<u64>,
-    /// The membership in force on this broker, sorted by node id; empty when uninitialised.
+    /// The effective membership on this broker, sorted by node ID; empty when uninitialised.
     pub members: Vec<Member>,
     /// Log index of that membership; the precondition of the next membership request.
     pub membership_log_index: Option<u64>,
@@ -169,39 +169,39 @@ pub struct RaftStatus {
     pub last_log_index: Option<u64>,
     /// Index of the last entry that its state machine has applied.
     pub last_applied_index: Option<u64>,
-    /// Whether it has applied all that it knows to be committed, and hears a leader.
+    /// Whether it has applied all entries known to be committed, and is in contact with a leader.
     pub caught_up: bool,
 }
 
-/// One member of the meta group.
+/// A member of the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
-    /// Its identity.
+    /// The node ID.
     pub node_id: NodeId,
     /// Its name when it was added.
     pub name: String,
-    /// Whether it has a vote; a learner has none.
+    /// True for a voter, false for a learner.
     pub voter: bool,
-    /// On the leader: index of the last entry known to be in this member's log. Elsewhere `None`.
+    /// On the leader: index of the last entry known to be in this member's log. Elsewhere `null`.
     pub matched_index: Option<u64>,
 }
 
-/// The rights in force on one broker.
+/// The active access policy on one broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyStatus {
-    /// The policy revision that *every* worker of this broker enforces; what counts as in force.
-    /// Empty before the first.
+    /// The active revision, which *every* worker of this broker enforces. Empty until the first
+    /// policy is enforced.
     pub enforced_revision: String,
-    /// The revision that the state machine has applied; ahead of the enforced one for moments.
+    /// The revision that the state machine has applied. It can briefly lead the enforced one.
     pub applied_revision: String,
-    /// What the applied revision holds.
+    /// Record counts of the applied revision.
     pub counts: PolicyCounts,
-    /// Changes with the list of revoked certificates; 0 while that is empty.
+    /// Changes whenever the revocation list changes; 0 while the list is empty.
     #[serde(default)]
     pub revocation_mark: u64,
 }
 
-/// Numbers of records by kind.
+/// Record counts by kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PolicyCounts {
     /// Users.
@@ -210,43 +210,44 @@ pub struct PolicyCounts {
     pub groups: u64,
     /// Roles.
     pub roles: u64,
-    /// Rules over all roles.
+    /// ACLs across all roles.
     pub rules: u64,
 }
 
-/// Certificates that a broker presents and the trust it applies.
+/// The certificates that a broker presents and the CAs that it trusts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateStatus {
     /// Presented to MQTT clients and on the admin API.
     pub server: Option<ServedCertificate>,
     /// Presented to the other brokers.
     pub peer: Option<ServedCertificate>,
-    /// SHA-256 of the trusted client authorities' file in force; `None` when clients need none.
+    /// SHA-256 of the active client CA bundle; `null` if clients need no certificate.
     pub client_trust_digest: Option<String>,
-    /// SHA-256 of the trusted admin authorities' file in force.
+    /// SHA-256 of the active admin CA bundle.
     pub admin_trust_digest: Option<String>,
-    /// SHA-256 of the trusted peer authorities' file in force.
+    /// SHA-256 of the active peer CA bundle.
     pub peer_trust_digest: Option<String>,
-    /// The CAs of enrolment; `None` when it is off, or has no usable CA.
+    /// The enrolment CAs; unset if enrolment is disabled or has no usable CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolment: Option<EnrolmentCas>,
-    /// Revocation lists of other CAs, OCSP responders and staples.
+    /// The status of external CRLs, OCSP responders and staples.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revocation_checks: Vec<crate::RevocationCheck>,
-    /// Why the newest files are not in force; `None` when they are.
+    /// Why the latest files could not be loaded; `null` if they are active.
     pub last_reload_error: Option<ReloadError>,
 }
 
-/// The CAs of enrolment that are in force, each as the SHA-256 over its certificate's DER.
+/// The active enrolment CAs, each as the SHA-256 of its DER certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EnrolmentCas {
-    /// The one that signs.
+    /// The issuing CA.
     pub issuing: String,
-    /// Those whose devices log in: what a source of identity has loaded from `previous_ca_file`.
+    /// The CAs trusted for device logins, as loaded by an identity provider from
+    /// `previous_ca_file`.
     pub trusted: Vec<String>,
 }
 
-/// A certificate in use, by facts that a TLS handshake can confirm.
+/// A certificate in use, identified by fields that a TLS handshake can confirm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServedCertificate {
     /// SHA-256 over the leaf's DER.
@@ -255,27 +256,27 @@ pub struct ServedCertificate {
     pub not_after: i64,
 }
 
-/// A reload of certificate files that was refused; the files before stay in force.
+/// A failed certificate reload. The previous certificates remain active.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReloadError {
-    /// What was wrong and with which file.
+    /// The error and the affected file.
     pub message: String,
-    /// When, Unix seconds.
+    /// The time of the failure, in Unix seconds.
     pub at: i64,
 }
 
 /// The links to one other broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PeerLink {
-    /// Its identity, once it has said hello.
+    /// The peer's node ID, known after the handshake.
     pub node_id: Option<NodeId>,
     /// Its name, from its certificate; or the address, before the first handshake.
     pub name: String,
     /// Whether the link that this broker dialled is up.
     pub outbound: bool,
-    /// Whether the link that the other one dialled is up.
+    /// Whether the link that the peer dialled is up.
     pub inbound: bool,
-    /// Why the last attempt failed; `None` after a success.
+    /// Why the last attempt failed; `null` after a success.
     pub last_error: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Retained and delayed messages, and messages that an operator publishes.
+//! Types for inspecting retained and delayed messages, and for publishing through the admin API.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use crate::Payload;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "{T}Listing")]
 pub struct Listing<T> {
-    /// The entries, in order. The last one gives the next request its `after`.
+    /// The entries, in order. Use the last one for `after` in the next request.
     pub items: Vec<T>,
     /// Whether further entries follow.
     pub more: bool,
@@ -21,15 +21,15 @@ pub struct Listing<T> {
 pub struct RetainedQuery {
     /// A Topic Filter that the topic matches.
     pub filter: Option<String>,
-    /// Text that the topic contains.
+    /// A substring of the topic.
     pub search: Option<String>,
     /// The last topic of the previous page.
     pub after: Option<String>,
-    /// Most entries, 1 to 1,000. The default is 100.
+    /// Maximum number of entries: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
-/// Names a retained message.
+/// Identifies a retained message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetainedRequest {
@@ -44,7 +44,7 @@ pub struct MessageSummary {
     pub topic: String,
     /// The QoS that it was published with.
     pub qos: u8,
-    /// The flag RETAIN.
+    /// The RETAIN flag.
     pub retain: bool,
     /// The length of the payload.
     pub payload_bytes: u64,
@@ -55,7 +55,7 @@ pub struct MessageSummary {
 /// A message with its payload and its properties.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MessageContent {
-    /// The facts that a list has too.
+    /// The fields that also appear in listings.
     #[serde(flatten)]
     pub summary: MessageSummary,
     /// The payload, up to 1 MiB.
@@ -80,64 +80,64 @@ pub struct MessageProperty {
     pub value: String,
 }
 
-/// The answer to a deletion.
+/// The result of a deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EntryDeleted {
     /// False if it did not exist.
     pub deleted: bool,
 }
 
-/// Selects delayed messages. The one that is due first comes first.
+/// Selects delayed messages, sorted by due time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DelayedQuery {
-    /// A Topic Filter that the real topic matches.
+    /// A Topic Filter that matches the target topic.
     pub filter: Option<String>,
-    /// Text that the topic or the publisher's Client Identifier contains.
+    /// A substring of the topic or the publisher's client ID.
     pub search: Option<String>,
     /// The last `id` of the previous page.
     pub after: Option<DelayedId>,
-    /// Most entries, 1 to 1,000. The default is 100.
+    /// Maximum number of entries: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
-/// Tells a delayed message from all others. Pass it on as a list gave it.
+/// The unique ID of a delayed message. Pass it unchanged from a listing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DelayedId {
-    /// When it is published, Unix milliseconds.
+    /// When the message is due, in Unix milliseconds.
     pub due_at_ms: u64,
-    /// Its number in the place that holds it.
+    /// The sequence number within the worker or the replicated state.
     pub number: u64,
-    /// The broker that holds it in memory; `None` if the replicated state keeps it.
+    /// The broker that stores it in memory; `null` if it is in the replicated state.
     pub broker: Option<String>,
     /// The worker of that broker; otherwise 0.
     pub worker: usize,
 }
 
-/// Names a delayed message.
+/// Identifies a delayed message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DelayedRequest {
-    /// As in the list.
+    /// The ID from a listing.
     pub id: DelayedId,
 }
 
 /// A delayed message in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DelayedSummary {
-    /// Names it, and says when it is due.
+    /// The ID, which includes the due time.
     pub id: DelayedId,
-    /// The message, under its real topic.
+    /// The message, with its target topic.
     #[serde(flatten)]
     pub message: MessageSummary,
     /// The publisher's Client Identifier.
     pub client_id: String,
-    /// The publisher's user.
+    /// The publisher's username.
     pub username: Option<String>,
 }
 
-/// A message to publish. No rights and no rewrites apply to it.
+/// A message to publish. ACLs and topic rewrites do not apply.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
@@ -149,7 +149,7 @@ pub struct PublishRequest {
     /// 0, 1 or 2.
     #[serde(default)]
     pub qos: u8,
-    /// Whether it becomes the topic's retained message. An empty payload removes that.
+    /// Whether to retain the message. An empty payload deletes the topic's retained message.
     #[serde(default)]
     pub retain: bool,
     /// The User Properties.
@@ -166,9 +166,9 @@ pub struct PublishRequest {
     pub expiry_seconds: Option<u32>,
 }
 
-/// The answer to a [`PublishRequest`]: the message is committed.
+/// The response to a publish request, sent once the message is committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PublishAnswer {
-    /// Says in words where the message found no room. Other receivers have it.
+    /// Describes the destinations that were full. All others received the message.
     pub warning: Option<String>,
 }

@@ -1,66 +1,66 @@
-//! Streams: their state, their messages, and their groups.
+//! Stream status, message queries and consumer groups.
 //!
-//! A *start* is written as in a subscription, without the `@`: `first`, `new`, `-15m`, a time of
-//! RFC 3339, or an identifier, which means the message after it.
+//! A *start* position is written as in a subscription, without the `@`: `first`, `new`, `-15m`, an
+//! RFC 3339 timestamp, or the message ID to resume after.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{IntegrationStatus, MessageProperty, MessageSummary, Payload};
 
-/// A stream as of the last log entry that a broker has applied.
+/// A stream's status at the broker's last applied Raft log entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct StreamStatus {
-    /// The Topic Filters whose messages it keeps.
+    /// The topic filters that the stream captures.
     pub topics: Vec<String>,
-    /// The messages that it holds.
+    /// The number of stored messages.
     pub messages: u64,
-    /// Their size on each broker.
+    /// The stored size on each broker.
     pub bytes: u64,
     /// The limit of `bytes`.
     pub bytes_max: u64,
-    /// How long it keeps a message; `None` without a limit.
+    /// The retention period; `null` if unlimited.
     pub age_seconds_max: Option<u64>,
-    /// Whether it refuses new messages at `bytes_max`. Otherwise it drops the oldest.
+    /// Whether the stream rejects new messages at `bytes_max`, instead of dropping the oldest.
     pub refuses_when_full: bool,
-    /// Whether it is full now, and has refused messages.
+    /// Whether the stream is full and has rejected messages.
     pub refusing: bool,
     /// When the oldest message arrived, Unix seconds.
     pub oldest_at: Option<i64>,
     /// When the newest message arrived, Unix seconds.
     pub newest_at: Option<i64>,
-    /// Messages that it has taken since it was created.
+    /// Messages appended since the stream was created.
     pub appended: u64,
-    /// Messages that it has refused since then.
+    /// Messages rejected since the stream was created.
     pub refused: u64,
-    /// Its groups, ordered by name.
+    /// The consumer groups, sorted by name.
     pub groups: Vec<StreamGroupStatus>,
 }
 
-/// A group of readers that share one position.
+/// A consumer group, whose members share one position in the stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct StreamGroupStatus {
     /// The share name.
     pub name: String,
-    /// Whether the stream's definition lists it. Otherwise a subscription has created it.
+    /// Whether the group is declared in the stream's definition, not created by a subscription.
     pub declared: bool,
-    /// Its members.
+    /// The number of members.
     pub members: u64,
     /// The messages after its position, and those in flight.
     pub lag: u64,
-    /// About when the oldest of those arrived, Unix seconds.
+    /// Approximate arrival time of the oldest message in `lag`, in Unix seconds.
     pub oldest_at: Option<i64>,
-    /// Messages that were handed out and are not acknowledged.
+    /// Messages delivered but not yet acknowledged.
     pub in_flight: u64,
-    /// Messages that it gave up on after their last try.
+    /// Messages abandoned after the last delivery attempt.
     pub given_up: u64,
-    /// Messages that retention removed before the group had them.
+    /// Messages removed by retention before the group consumed them.
     pub missed: u64,
 }
 
-/// How far a rule has read its stream.
+/// A rule's backlog in its stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct StreamBacklog {
@@ -73,7 +73,7 @@ pub struct StreamBacklog {
 /// The streams of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamList {
-    /// Ordered by name. Each has a `stream` from the moment at which it stores.
+    /// The streams, sorted by name. `stream` is set once a stream starts storing messages.
     pub streams: Vec<IntegrationStatus>,
 }
 
@@ -83,101 +83,101 @@ pub struct StreamList {
 pub struct StreamQuery {
     /// The stream's name.
     pub name: String,
-    /// `first` (the default), `new`, `-15m`, a time of RFC 3339, or the identifier to go on after.
+    /// `first` (default), `new`, `-15m`, an RFC 3339 timestamp, or the message ID to resume after.
     #[serde(default)]
     pub start: Option<String>,
-    /// Where to stop, in the same forms. The default is the stream's end.
+    /// The end position, in the same formats as `start`. Defaults to the end of the stream.
     #[serde(default)]
     pub end: Option<String>,
     /// A Topic Filter that the topic matches.
     #[serde(default)]
     pub filter: Option<String>,
-    /// Most messages, 1 to 1,000. The default is 100.
+    /// Maximum number of messages: 1 to 1,000, default 100.
     #[serde(default)]
     pub limit: Option<usize>,
-    /// Most bytes of each payload. The default is all of them.
+    /// Maximum bytes returned per payload. Unlimited by default.
     #[serde(default)]
     pub payload_bytes_max: Option<usize>,
 }
 
-/// Messages of a stream, oldest first. A page also ends at 4 MiB, or after a search of two seconds.
+/// A page of stream messages, oldest first. It is also limited to 4 MiB and a two-second scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamPage {
-    /// The messages. There may be none although `more` is true.
+    /// The messages. May be empty even if `more` is true.
     pub messages: Vec<StreamMessage>,
-    /// The `start` of the next request. At the end it leads to the messages that arrive later.
+    /// The `start` for the next request. At the end of the stream, use it to poll for new messages.
     pub next: String,
-    /// Whether the page ends before the selection does.
+    /// Whether the selected range continues after this page.
     pub more: bool,
 }
 
 /// A message in a stream.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamMessage {
-    /// Its identifier, below 2^53. It is the time of its arrival in Unix microseconds, or just above.
+    /// The message ID, below 2^53: the arrival time in Unix microseconds, or slightly higher.
     pub id: u64,
     /// The publisher's Client Identifier.
     pub client_id: String,
-    /// The publisher's user.
+    /// The publisher's username.
     pub username: Option<String>,
     /// Its topic, QoS and size.
     #[serde(flatten)]
     pub summary: MessageSummary,
-    /// The payload; `None` for a viewer.
+    /// The payload; `null` for a viewer.
     pub payload: Option<Payload>,
-    /// The Content Type; `None` for a viewer.
+    /// The Content Type; `null` for a viewer.
     pub content_type: Option<String>,
     /// The first 1,000 User Properties; none for a viewer.
     pub user_properties: Vec<MessageProperty>,
 }
 
-/// Asks for one number of a stream's payloads over time.
+/// Requests a time series of a numeric value in a stream's payloads.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StreamSeriesQuery {
     /// The stream's name.
     pub name: String,
-    /// `first` (the default), `-15m`, a time of RFC 3339, or an identifier.
+    /// `first` (default), `-15m`, an RFC 3339 timestamp, or a message ID.
     #[serde(default)]
     pub start: Option<String>,
-    /// Where to stop, in the same forms. The default is the stream's end.
+    /// The end position, in the same formats as `start`. Defaults to the end of the stream.
     #[serde(default)]
     pub end: Option<String>,
     /// A Topic Filter that the topic matches.
     #[serde(default)]
     pub filter: Option<String>,
-    /// An expression in the SQL of rules, such as `payload.temp`, or `payload` for a bare number.
+    /// A rule SQL expression, such as `payload.temp`, or `payload` for a bare number.
     pub value: String,
-    /// Most intervals, 1 to 1,000. The default is 100.
+    /// Maximum number of intervals: 1 to 1,000, default 100.
     #[serde(default)]
     pub limit: Option<usize>,
 }
 
-/// A number over time, in intervals of equal length.
+/// A time series, aggregated over equal intervals.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamSeries {
     /// The length of an interval.
     pub step_ms: u64,
-    /// The intervals that have a number, oldest first.
+    /// The non-empty intervals, oldest first.
     pub points: Vec<StreamPoint>,
-    /// Matching messages that gave no number.
+    /// Matching messages without a numeric value.
     pub skipped: u64,
-    /// Whether some interval had too many messages, so that only its first ones count.
+    /// Whether any interval had so many messages that only its first ones were used.
     pub sampled: bool,
 }
 
-/// The numbers of one interval.
+/// The statistics of one interval.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct StreamPoint {
     /// When the interval begins, Unix milliseconds.
     pub at_ms: u64,
-    /// How many numbers it has.
+    /// The number of values.
     pub count: u64,
-    /// The lowest.
+    /// The minimum value.
     pub min: f64,
-    /// Their mean.
+    /// The mean value.
     pub mean: f64,
-    /// The highest.
+    /// The maximum value.
     pub max: f64,
 }
 
@@ -189,11 +189,11 @@ pub struct StreamRewindRequest {
     pub name: String,
     /// The group's name.
     pub group: String,
-    /// `first`, `new`, `-15m`, a time of RFC 3339, or the identifier to go on after.
+    /// `first`, `new`, `-15m`, an RFC 3339 timestamp, or the message ID to resume after.
     pub start: String,
 }
 
-/// Names a group of a stream.
+/// Identifies a stream's consumer group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StreamGroupRequest {

@@ -1,4 +1,4 @@
-//! Subscriptions and shared groups of the whole cluster.
+//! Cluster-wide listings of subscriptions and shared subscription groups.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,38 +9,38 @@ use crate::SubscriptionDetail;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SubscriptionQuery {
-    /// Text that the filter, the Client Identifier or the user name contains.
+    /// A substring of the filter, client ID or username.
     pub search: Option<String>,
     /// A Topic Name that the filter matches.
     pub topic: Option<String>,
     /// The last entry of the previous page.
     pub after: Option<SubscriptionKey>,
-    /// Most entries, 1 to 1,000. The default is 100.
+    /// Maximum number of entries: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
-/// Names a Subscription.
+/// Identifies a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubscriptionKey {
     /// The Client Identifier.
     pub client_id: String,
-    /// The Topic Filter as the list has it: with share name and mount point, and after rewrites.
+    /// The topic filter as listed: after rewrites, and including share name and mount point.
     pub filter: String,
 }
 
-/// The session that holds a Subscription.
+/// The session that owns a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SubscriberSummary {
     /// The Client Identifier.
     pub client_id: String,
-    /// The user; `None` for an anonymous client.
+    /// The user; `null` for an anonymous client.
     pub username: Option<String>,
-    /// The broker that has the connection, or the session in its memory.
+    /// The broker that hosts the connection or the in-memory session.
     pub broker: Option<String>,
     /// Whether the client is connected.
     pub connected: bool,
-    /// Whether the replicated state keeps the session.
+    /// Whether the session is stored in the replicated state.
     pub durable: bool,
 }
 
@@ -55,22 +55,22 @@ pub struct SubscriptionSummary {
     pub subscription: SubscriptionDetail,
 }
 
-/// Selects shared groups. They are ordered by their whole filter.
+/// Selects shared subscription groups, sorted by full filter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SharedGroupQuery {
-    /// Text that the whole filter contains.
+    /// A substring of the full filter.
     pub search: Option<String>,
     /// The last `filter` of the previous page.
     pub after: Option<String>,
-    /// Most entries, 1 to 1,000. The default is 100.
+    /// Maximum number of entries: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
 /// The sessions that share a Subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SharedGroup {
-    /// The whole filter: `$share/NAME/FILTER`.
+    /// The full filter: `$share/NAME/FILTER`.
     pub filter: String,
     /// The share name.
     pub name: String,
@@ -78,7 +78,7 @@ pub struct SharedGroup {
     pub member_count: u64,
     /// The number of members whose clients are connected.
     pub connected_count: u64,
-    /// The group's messages that wait for a member, or for its acknowledgement.
+    /// The group's queued and unacknowledged messages.
     pub backlog: u64,
     /// Up to 100 members, the largest backlog first.
     pub members: Vec<SharedGroupMember>,
@@ -92,6 +92,6 @@ pub struct SharedGroupMember {
     pub subscriber: SubscriberSummary,
     /// The Maximum QoS.
     pub qos: u8,
-    /// Its part of the group's backlog.
+    /// This member's share of the group's backlog.
     pub backlog: u64,
 }

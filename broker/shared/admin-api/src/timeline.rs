@@ -1,4 +1,4 @@
-//! The past of clients' connections, and the bans.
+//! Client connection history, flapping clients and bans.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientEventQuery {
-    /// Only the events of this client identifier.
+    /// Only events for this client ID.
     pub client_id: Option<String>,
-    /// Only the events of this user name.
+    /// Only events for this username.
     pub username: Option<String>,
-    /// A part of the client identifier, user name, address or reason. A failed handshake has no
-    /// names, so search for its address.
+    /// A substring of the client ID, username, address or reason. Failed handshakes have no client
+    /// ID or username, so search for them by address.
     pub search: String,
-    /// Only refusals.
+    /// Only rejected connections.
     pub only_refused: bool,
-    /// The `next` of the page before.
+    /// The `next` value of the previous page.
     pub before: Option<String>,
-    /// Most events: 1 to 1,000, by default 100.
+    /// Maximum number of events: 1 to 1,000, default 100.
     pub limit: Option<usize>,
 }
 
@@ -27,100 +27,100 @@ pub struct ClientEventQuery {
 pub struct ClientEventPage {
     /// The events.
     pub events: Vec<ClientEvent>,
-    /// Whether older ones follow.
+    /// Whether older events follow.
     pub more: bool,
-    /// The `before` of the next page; `None` on the last one.
+    /// The `before` of the next page; `null` on the last one.
     pub next: Option<String>,
-    /// From when on all brokers remember, Unix milliseconds. Older events may be gone, because a
-    /// broker has restarted or needed the room.
+    /// The time from which all brokers have a complete history, in Unix milliseconds. Older events
+    /// may have been evicted, or lost in a restart.
     pub remembered_since_ms: u64,
 }
 
-/// What has happened to a connection.
+/// The type of a connection event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientEventKind {
-    /// The client was let in.
+    /// The connection was accepted.
     Connected,
-    /// Its handshake failed, or its CONNECT was refused.
+    /// The handshake failed, or CONNECT was rejected.
     Refused,
-    /// Its connection has ended.
+    /// The connection was closed.
     Disconnected,
-    /// Another connection with its client identifier has replaced it.
+    /// Another connection with the same client ID took over.
     TakenOver,
 }
 
-/// One event, with the earlier ones like it that are folded into it.
+/// A connection event. Repeated events are merged into one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClientEvent {
     /// When it last happened, Unix milliseconds.
     pub at_ms: u64,
-    /// How often it has happened: 1, or more if repeats are folded into it.
+    /// The number of merged occurrences, at least 1.
     pub count: u32,
-    /// When the first of these happened, Unix milliseconds.
+    /// The time of the first occurrence, in Unix milliseconds.
     pub first_at_ms: u64,
-    /// The broker that has seen it.
+    /// The broker that recorded the event.
     pub broker: String,
-    /// What has happened.
+    /// The event type.
     pub kind: ClientEventKind,
-    /// The client identifier; `None` before CONNECT. One above 256 bytes is cut.
+    /// The client ID, truncated to 256 bytes; `null` before CONNECT.
     pub client_id: Option<String>,
-    /// The user, or the name that a refused client gave. One above 256 bytes is cut.
+    /// The username, truncated to 256 bytes. For a rejected client, the name that it presented.
     pub username: Option<String>,
-    /// The client's address and port; `None` for a Unix socket.
+    /// The client's address and port; `null` for a Unix socket.
     pub address: Option<String>,
-    /// The cause in words, such as `wrong password`. Empty for `connected`.
+    /// The cause, such as `wrong password`. Empty for `connected`.
     pub reason: String,
-    /// The connection that has replaced it, if a broker still remembers that one.
+    /// The connection that took over, if it is still in a broker's history.
     pub taken_over_by: Option<Successor>,
 }
 
-/// The connection that has taken over a client identifier.
+/// The connection that took over a client ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Successor {
     /// Its broker.
     pub broker: String,
-    /// Its address and port; `None` for a Unix socket.
+    /// Its address and port; `null` for a Unix socket.
     pub address: Option<String>,
 }
 
-/// Answer to `GET /v1/clients/flapping`.
+/// Response to `GET /v1/clients/flapping`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FlappingList {
-    /// The clients, the most restless first.
+    /// The clients, with the most connection attempts first.
     pub clients: Vec<FlappingClient>,
-    /// Whether more clients flap than are listed.
+    /// Whether the list is truncated.
     pub more: bool,
 }
 
-/// A client that connects again and again.
+/// A client that reconnects repeatedly.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FlappingClient {
-    /// Its identifier. One above 256 bytes is cut.
+    /// The client ID, truncated to 256 bytes.
     pub client_id: String,
-    /// The user of its latest event.
+    /// The username in its latest event.
     pub username: Option<String>,
-    /// How often it was let in within the window, on all brokers.
+    /// Accepted connections within the window, across all brokers.
     pub connects: u32,
-    /// How often it was refused within the window.
+    /// Rejected connections within the window.
     pub refusals: u32,
     /// The length of the window, which ends now.
     pub window_seconds: u32,
-    /// Up to 8 of its addresses, without ports. Several suggest that devices share the identifier.
+    /// Up to 8 source addresses, without ports. Several suggest that devices share the client ID.
     pub addresses: Vec<String>,
-    /// Why its latest connection has ended or was refused.
+    /// Why its latest connection was closed or rejected.
     pub last_reason: String,
     /// The time of its latest event, Unix milliseconds.
     pub last_at_ms: u64,
 }
 
-/// What a ban goes by.
+/// The attribute that a ban matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BanKind {
-    /// One client identifier.
+    /// A client ID.
     ClientId,
-    /// One user name, from any source of identity.
+    /// A username, from any identity provider.
     Username,
     /// One IP address, or a network such as `192.0.2.0/24`.
     Address,
@@ -130,11 +130,11 @@ pub enum BanKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BanRequest {
-    /// What the value is.
+    /// The attribute that `value` matches.
     pub kind: BanKind,
-    /// The client identifier, user name, address or network.
+    /// The client ID, username, address or network.
     pub value: String,
-    /// When the ban lapses, Unix seconds.
+    /// When the ban expires, in Unix seconds.
     pub until: i64,
     /// A note for other operators, of at most 256 bytes. Clients never see it.
     #[serde(default)]
@@ -145,37 +145,37 @@ pub struct BanRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UnbanRequest {
-    /// What the value is.
+    /// The attribute that `value` matches.
     pub kind: BanKind,
-    /// The client identifier, user name, address or network.
+    /// The client ID, username, address or network.
     pub value: String,
 }
 
-/// Answer to a [`BanRequest`] or an [`UnbanRequest`].
+/// The result of adding or removing a ban.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BanChanged {
     /// Whether every broker has confirmed the change, and has closed the banned connections.
     pub enforced: bool,
 }
 
-/// Answer to `GET /v1/bans`.
+/// Response to `GET /v1/bans`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BanList {
-    /// All bans in force, the newest first. There are at most 1,000.
+    /// All active bans, newest first; at most 1,000.
     pub bans: Vec<BanSummary>,
 }
 
-/// A ban in force.
+/// An active ban.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BanSummary {
-    /// What the value is.
+    /// The attribute that `value` matches.
     pub kind: BanKind,
-    /// The client identifier, user name, address or network.
+    /// The client ID, username, address or network.
     pub value: String,
-    /// When it lapses, Unix seconds.
+    /// When the ban expires, in Unix seconds.
     pub until: i64,
-    /// The note of whoever made it.
+    /// The note supplied with the ban.
     pub reason: String,
-    /// When it was made, Unix seconds.
+    /// When the ban was created, in Unix seconds.
     pub created_at: i64,
 }

@@ -1,75 +1,76 @@
-//! The live tree of the topics that are published to. It is polled like a trace, without a cursor.
+//! The live topic tree, with message statistics. It is polled like a trace, but has no cursor.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Payload;
 
-/// Starts counting, or reads the counts. All callers share one tree, which lives while any of them polls.
+/// Starts or polls the topic tree. All callers share one tree, which exists while any of them
+/// polls.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TreeRequest {
-    /// The caller's name for this view: 1 to 64 letters, digits, `-` or `_`.
+    /// A caller-chosen ID for this view: 1 to 64 letters, digits, `-` or `_`.
     pub id: String,
-    /// The `topic` of each node whose children are wanted; at most 100.
+    /// The `topic` of each node to expand; at most 100.
     #[serde(default)]
     pub open: Vec<String>,
-    /// Gives a flat list of the topics that hold this text instead.
+    /// Returns a flat list of the topics that contain this text, instead of a tree.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub search: Option<String>,
-    /// Adds the last payloads. It needs the role operator, and is audited.
+    /// Includes the latest payloads. Requires the operator role, and is audited.
     #[serde(default)]
     pub payloads: bool,
 }
 
-/// The top level, and the children of the open nodes.
+/// The top-level nodes and the children of the expanded nodes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicTree {
-    /// In the order of their levels: each node is followed by its children.
+    /// The nodes in depth-first order: each is followed by its children.
     pub nodes: Vec<TopicNode>,
-    /// Since when the brokers count.
+    /// When the brokers started counting.
     pub since_ms: u64,
-    /// All messages since then.
+    /// The number of messages since `since_ms`.
     pub messages: u64,
-    /// Their present rate.
+    /// The current message rate.
     pub messages_per_second: f64,
-    /// What the tree or this answer leaves out.
+    /// How the tree or this response is incomplete.
     pub cut: TreeCut,
     /// When the view reaches its time limit.
     pub ends_at: u64,
-    /// Whether it has reached it. There are no nodes then, and another `id` starts a new view.
+    /// Whether the view has expired. If so, `nodes` is empty; use a new `id` to start another.
     pub ended: bool,
 }
 
-/// What a tree leaves out.
+/// Truncation and sampling of a topic tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TreeCut {
-    /// Whether the answer lacks some nodes that were asked for. A search finds them.
+    /// Whether some requested nodes are omitted. Use `search` to find them.
     pub more: bool,
-    /// Messages whose topics found no room in the tree. They count for their nearest node.
+    /// Messages whose topics did not fit in the tree. They count towards the nearest ancestor.
     pub unlisted_messages: u64,
-    /// Whether a broker is so busy that it looks at a sample. Counts are estimates then.
+    /// Whether a busy broker is sampling messages, which makes the counts estimates.
     pub sampled: bool,
 }
 
-/// A topic, or the first levels of some topics. Counts and rates include all that is below it.
+/// A topic or topic prefix. Counts and rates include all descendants.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicNode {
     /// Its levels, joined by `/`. A level may be empty: the parent of `/a` has the topic "".
     pub topic: String,
-    /// Its children. It is an estimate if there are many, and some reach several brokers.
+    /// The number of children. Estimated if there are many and some appear on several brokers.
     pub children: u64,
-    /// The topics with messages here and below. It may be an estimate too.
+    /// The number of topics with messages in this subtree. May be an estimate.
     pub topics: u64,
-    /// Messages here and below.
+    /// Messages in this subtree.
     pub messages: u64,
     /// Messages with exactly this topic.
     pub own_messages: u64,
-    /// The rate over the last seconds.
+    /// The message rate over the last few seconds.
     pub messages_per_second: f64,
-    /// The rate of their payloads.
+    /// The payload throughput.
     pub bytes_per_second: f64,
-    /// When the last message came, here or below.
+    /// When the last message in this subtree arrived.
     pub last_at_ms: u64,
     /// The last message with exactly this topic.
     pub last: Option<LastMessage>,
@@ -78,7 +79,7 @@ pub struct TopicNode {
 /// The last message of a topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LastMessage {
-    /// When it came.
+    /// The arrival time.
     pub at_ms: u64,
     /// Its QoS.
     pub qos: u8,
@@ -86,6 +87,6 @@ pub struct LastMessage {
     pub retain: bool,
     /// The size of its payload.
     pub bytes: u64,
-    /// The payload's beginning, if it was asked for.
+    /// The start of the payload, if requested.
     pub payload: Option<Payload>,
 }

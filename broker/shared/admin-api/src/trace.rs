@@ -1,18 +1,18 @@
-//! Live views of packets and messages: the trace of a client or a topic, and the watch of a filter.
+//! Live views: packet traces for a client or topic, and message watches for a topic filter.
 //!
-//! A view is polled. The caller makes up an `id`, and sends the same request with the last answer's
-//! `cursor` about twice a second, to any broker. A view shows what happens after its first poll.
+//! The caller chooses an `id` and polls any broker about twice per second, repeating the request
+//! with the previous response's `cursor`. A view captures events from its first poll onwards.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Payload;
 
-/// Starts a trace, or reads on in it. It names either a client or a Topic Filter.
+/// Starts or polls a trace. Specify either a client ID or a topic filter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TraceRequest {
-    /// The caller's name for this view: 1 to 64 letters, digits, `-` or `_`.
+    /// A caller-chosen ID for this view: 1 to 64 letters, digits, `-` or `_`.
     pub id: String,
     /// Shows every packet of this client. It need not be connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -20,42 +20,42 @@ pub struct TraceRequest {
     /// Shows the publishes, deliveries and drops of the topics that this filter matches.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
-    /// Adds payloads. It needs the role operator, and is audited.
+    /// Includes payloads. Requires the operator role, and is audited.
     #[serde(default)]
     pub payloads: bool,
-    /// The last answer's cursor; `None` in the first poll.
+    /// The cursor from the previous response; unset in the first poll.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
 }
 
-/// What a trace has seen since the cursor.
+/// The trace events since the cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TracePage {
-    /// The oldest first.
+    /// The events, oldest first.
     pub events: Vec<TraceEvent>,
-    /// For the next poll.
+    /// The cursor for the next poll.
     pub cursor: String,
-    /// Events since the last poll that are not shown, because they came too fast.
+    /// Events omitted since the last poll because the rate was too high.
     pub dropped: u64,
     /// When the view reaches its time limit.
     pub ends_at: u64,
-    /// Whether it has reached it, and has nothing more to show. Another `id` starts a new view.
+    /// Whether the view has expired and has no more data. Use a new `id` to start another.
     pub ended: bool,
 }
 
-/// One packet, or one thing that happened to a message or a connection.
+/// A traced packet, or a message or connection event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TraceEvent {
-    /// When, by its broker's clock.
+    /// The time, according to the recording broker's clock.
     pub at_ms: u64,
     /// The broker's name.
     pub broker: String,
-    /// The client that sent it, or that it was for. `None` for a message of a rule, a bridge or the
-    /// broker. A long name ends in `…`, like any long text here.
+    /// The sending or receiving client; `null` for messages from a rule, a bridge or the broker.
+    /// Like all long text in a trace, a long ID is truncated with `…`.
     pub client_id: Option<String>,
-    /// That client's user.
+    /// That client's username.
     pub username: Option<String>,
-    /// Seen from the broker.
+    /// The direction, relative to the broker.
     pub direction: TraceDirection,
     /// The type of the packet.
     pub packet: TracePacket,
@@ -69,19 +69,19 @@ pub struct TraceEvent {
     pub packet_id: Option<u16>,
     /// The size of a message's payload.
     pub bytes: Option<u64>,
-    /// What became of it.
+    /// The outcome.
     pub verdict: TraceVerdict,
-    /// The reason, or the packet's other fields, in words. It may be empty.
+    /// A description of the reason, or of the packet's other fields. May be empty.
     pub why: String,
-    /// The role whose rule decided.
+    /// The role whose ACL decided.
     pub role: Option<String>,
-    /// Where that role comes from, such as a resource or a file.
+    /// Where that role is defined, such as a resource or file.
     pub origin: Option<String>,
-    /// Only if it was asked for, and never of a `$CONTROL` topic.
+    /// The payload, if requested. Never included for `$CONTROL` topics.
     pub payload: Option<Payload>,
 }
 
-/// The way of a packet.
+/// The direction of a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TraceDirection {
@@ -111,23 +111,23 @@ pub enum TracePacket {
     PingResp,
     Disconnect,
     Auth,
-    /// No packet: the connection ends.
+    /// Not a packet: the connection closed.
     Close,
 }
 
-/// What became of a packet.
+/// The outcome of a traced packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TraceVerdict {
-    /// The client has the right.
+    /// The client is authorised.
     Allowed,
-    /// The client lacks the right, or has broken a rule or a limit.
+    /// The client is not authorised, or violated a rule or limit.
     Refused,
-    /// The message waits in a session's queue.
+    /// The message is queued in a session.
     Queued,
-    /// The message is lost, for this receiver or for all.
+    /// The message is dropped, for this receiver or for all.
     Dropped,
-    /// There was nothing to decide.
+    /// No decision was required.
     None,
 }
 
@@ -137,15 +137,15 @@ impl std::fmt::Display for TracePacket {
     }
 }
 
-/// Starts to watch the messages of a filter, or reads on. No client sees it as a Subscription.
+/// Starts or polls a watch on a topic filter. It is not visible to clients as a subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WatchRequest {
-    /// The caller's name for this view: 1 to 64 letters, digits, `-` or `_`.
+    /// A caller-chosen ID for this view: 1 to 64 letters, digits, `-` or `_`.
     pub id: String,
     /// The Topic Filter.
     pub filter: String,
-    /// The last answer's cursor; `None` in the first poll.
+    /// The cursor from the previous response; unset in the first poll.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
 }
@@ -153,28 +153,28 @@ pub struct WatchRequest {
 /// The messages that were accepted since the cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WatchPage {
-    /// The oldest first.
+    /// The messages, oldest first.
     pub messages: Vec<WatchedMessage>,
-    /// For the next poll.
+    /// The cursor for the next poll.
     pub cursor: String,
-    /// Messages since the last poll that are not shown, because they came too fast.
+    /// Messages omitted since the last poll because the rate was too high.
     pub dropped: u64,
     /// When the view reaches its time limit.
     pub ends_at: u64,
-    /// Whether it has reached it, and has nothing more to show. Another `id` starts a new view.
+    /// Whether the view has expired and has no more data. Use a new `id` to start another.
     pub ended: bool,
 }
 
 /// A message, as it entered the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WatchedMessage {
-    /// When, by its broker's clock.
+    /// The time, according to the recording broker's clock.
     pub at_ms: u64,
-    /// The broker that took it.
+    /// The broker that accepted the message.
     pub broker: String,
-    /// The Topic Name. A long one ends in `…`.
+    /// The Topic Name, truncated with `…` if long.
     pub topic: String,
-    /// Its publisher; `None` for a message of a rule, a bridge or the broker.
+    /// The publisher's client ID; `null` for messages from a rule, a bridge or the broker.
     pub client_id: Option<String>,
     /// Its QoS.
     pub qos: u8,
@@ -186,7 +186,7 @@ pub struct WatchedMessage {
     pub properties: WatchedProperties,
 }
 
-/// The properties of a message. Long texts end in `…`.
+/// The properties of a message. Long values are truncated with `…`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WatchedProperties {
     /// The Content Type.

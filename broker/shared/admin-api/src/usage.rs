@@ -1,4 +1,4 @@
-//! How full a broker is.
+//! A broker's resource usage against its limits.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ pub struct Fill {
 }
 
 impl Fill {
-    /// The share in use, rounded down, from 0 to 100; `None` if the limit is unknown.
+    /// The percentage used, rounded down, from 0 to 100; `None` if the limit is unknown.
     #[must_use]
     pub fn percent(self) -> Option<u64> {
         let percent = (u128::from(self.used.min(self.max)) * 100).checked_div(self.max.into())?;
@@ -21,25 +21,25 @@ impl Fill {
     }
 }
 
-/// A broker's use of everything that can run out.
+/// A broker's usage of each limited resource.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Usage {
-    /// Connections of the process or of one listener, whichever is fullest.
+    /// Connections of the process or of one listener, whichever is closest to its limit.
     pub connections: Fill,
     /// Durable sessions of the cluster.
     pub sessions: Fill,
-    /// Messages in the queues of durable sessions or of the other sessions, whichever are fuller.
+    /// Queued messages of durable or in-memory sessions, whichever is closer to its limit.
     pub queued_messages: Fill,
-    /// The same for their bytes.
+    /// Queued bytes of durable or in-memory sessions, whichever is closer to its limit.
     pub queued_bytes: Fill,
     /// Retained messages of the cluster.
     pub retained_messages: Fill,
-    /// Their bytes.
+    /// The size of the retained messages.
     pub retained_bytes: Fill,
     /// Resident memory against the memory budget, in bytes.
     pub memory: Fill,
-    /// The data directory's file system, in bytes. It counts as full while the broker refuses
-    /// messages for lack of room.
+    /// The data directory's file system, in bytes. Reported as full while the broker rejects
+    /// messages for lack of disk space.
     pub disk: Fill,
 }

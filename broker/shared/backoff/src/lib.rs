@@ -1,4 +1,4 @@
-//! The pause after failures in a row. Pure.
+//! Exponential backoff after consecutive failures. Pure.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub fn jittered(delay: Duration, share: f64, random: f64) -> Duration {
     delay.mul_f64(1.0 + share * (2.0 * random - 1.0))
 }
 
-/// Counts failures in a row, and gives the [`delay`] after each.
+/// Counts consecutive failures and returns the [`delay`] after each.
 #[derive(Clone, Debug)]
 pub struct Backoff {
     first: Duration,
@@ -24,13 +24,13 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Nothing has failed yet.
+    /// Creates a backoff with no recorded failures.
     #[must_use]
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest, failures: 0 }
     }
 
-    /// Notes a failure, and gives the pause after it.
+    /// Records a failure and returns the delay before the next attempt.
     pub fn pause(&mut self) -> Duration {
         let pause = delay(self.first, self.longest, self.failures);
         self.failures = self.failures.saturating_add(1);

@@ -1,4 +1,4 @@
-//! Backups that are written and read, whole, in pieces, cut and damaged.
+//! Round-trip tests for complete, chunked, truncated and corrupt backups.
 
 use std::io::Write as _;
 
@@ -87,7 +87,7 @@ fn other_files_and_later_formats_are_told_apart() {
     let mut longer = backup();
     longer.push(0);
     let refused = read(&longer, 999).unwrap_err();
-    assert!(refused.to_string().contains("behind its end"), "{refused}");
+    assert!(refused.to_string().contains("trailing bytes"), "{refused}");
 }
 
 #[test]

@@ -1,12 +1,11 @@
-//! Backups as files: who wrote one, the state, and a checksum. Pure.
+//! The backup file format: a header, the replicated state and a checksum. Pure.
 //!
-//! Layer: beside the admin API, which sends and receives them. What the state is as bytes, is the
-//! state's own affair (`broker_core::cluster_state::StateSnapshot`).
+//! The admin API sends and receives these files. The encoding of the state itself is defined by
+//! `broker_core::cluster_state::StateSnapshot`.
 //!
 //! Layout, little endian: `DUNLIN-BACKUP\n`, `[u16 format]`, `[u32 length][header as JSON]`, then
-//! parts of the state, each `[u32 length][bytes]`, then `[u32 0]` and SHA-256 over all that stands
-//! before it. So one can be written while it is made, and one that is cut short is told from a whole
-//! one.
+//! parts of the state, each `[u32 length][bytes]`, then `[u32 0]` and the SHA-256 of all preceding
+//! bytes. A backup can therefore be streamed, and truncation is detected.
 
 mod read;
 mod write;
@@ -17,49 +16,48 @@ mod backup_test;
 pub use read::BackupReader;
 pub use write::BackupWriter;
 
-/// The `cluster_id` of a backup that was made from `mosquitto.db`. It belongs to no cluster.
+/// The `cluster_id` of a backup imported from `mosquitto.db`, which belongs to no cluster.
 pub const IMPORTED_CLUSTER_ID: &str = "mosquitto";
 
-/// How every backup begins.
+/// The magic bytes at the start of every backup.
 const MAGIC: &[u8; 14] = b"DUNLIN-BACKUP\n";
 
-/// The format that is written; all up to it are read.
+/// The current format version. Earlier versions can also be read.
 const FORMAT: u16 = 1;
 
-/// Longest header that is read.
 const HEADER_BYTES_MAX: u32 = 64 << 10;
 
-/// Bytes of SHA-256.
+/// The size of a SHA-256 digest.
 const DIGEST_BYTES: usize = 32;
 
-/// Largest state that is restored: what a broker takes from another one.
+/// The maximum size of a restored state, equal to the limit for a snapshot from a peer.
 pub const STATE_BYTES_MAX: u64 = 256 << 30;
 
-/// A backup can't be read.
+/// An error reading a backup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
-    /// It is something else.
+    /// The file is not a backup.
     #[error(
-        "this is no backup: use a file from an MqttBackup, `kubectl mqtt backup`, \
-         `mqtt-operator import` or GET /v1/backup"
+        "not a backup file: use a file from an MqttBackup, `kubectl mqtt backup`, `mqtt-operator \
+         import` or GET /v1/backup"
     )]
     Foreign,
-    /// A later version wrote it.
+    /// The backup was written by a newer release.
     #[error(
         "the backup has format {found}, this broker reads up to {FORMAT}: restore it with a newer \
          broker"
     )]
     NewerFormat {
-        /// Its format.
+        /// The backup's format version.
         found: u16,
     },
-    /// It is not what was written.
-    #[error("the backup is damaged: {what}; take another copy of it, or an older one")]
+    /// The backup is truncated or corrupt.
+    #[error("the backup is damaged: {what}; use another copy or an older backup")]
     Damaged {
-        /// What is wrong.
+        /// A description of the damage.
         what: &'static str,
     },
-    /// It is larger than what a broker takes.
-    #[error("the backup's state has more than {STATE_BYTES_MAX} bytes, which no broker takes")]
+    /// The state exceeds the size limit.
+    #[error("the state in the backup exceeds the limit of {STATE_BYTES_MAX} bytes")]
     TooLarge,
 }

@@ -1,4 +1,4 @@
-//! Reads a backup as it comes, piece by piece. Pure.
+//! Incremental backup reader. Pure.
 
 use broker_admin_api::BackupHeader;
 use bytes::{Buf as _, Bytes, BytesMut};
@@ -6,7 +6,7 @@ use ring::digest::{Context, SHA256};
 
 use super::{BackupError, DIGEST_BYTES, FORMAT, HEADER_BYTES_MAX, MAGIC, STATE_BYTES_MAX};
 
-/// What comes next.
+/// The next element that the parser expects.
 enum Next {
     Magic,
     Header { bytes: usize },
@@ -16,8 +16,8 @@ enum Next {
     Nothing,
 }
 
-/// Takes a backup in pieces of any size; gives the header as soon as it is there, and the state when
-/// all has come and the checksum is right.
+/// Parses a backup from chunks of any size. The header is available once it has arrived, and the
+/// state once the checksum is verified.
 pub struct BackupReader {
     next: Next,
     pending: BytesMut,
@@ -42,37 +42,37 @@ impl Default for BackupReader {
 }
 
 impl BackupReader {
-    /// A reader that checks framing and checksum in constant memory. It gives an empty state.
+    /// A reader that verifies framing and checksum in constant memory, discarding the state.
     #[must_use]
     pub fn checking() -> Self {
         Self { state: None, ..Self::default() }
     }
 
-    /// Takes the next piece.
+    /// Parses the next chunk.
     ///
     /// # Errors
-    /// As [`BackupError`] says; nothing of it is of use then.
+    /// Any [`BackupError`]; discard everything read so far.
     pub fn push(&mut self, piece: &[u8]) -> Result<(), BackupError> {
         self.pending.extend_from_slice(piece);
         while self.step()? {}
         Ok(())
     }
 
-    /// The header, once it has come.
+    /// The header, once it has been parsed.
     #[must_use]
     pub const fn header(&self) -> Option<&BackupHeader> {
         self.header.as_ref()
     }
 
-    /// Takes the state that has come so far. It counts only once [`Self::finish`] succeeds.
+    /// Takes the state read so far. It is unverified until [`Self::finish`] succeeds.
     pub fn take_state(&mut self) -> Bytes {
         self.state.as_mut().map(|state| state.split().freeze()).unwrap_or_default()
     }
 
-    /// The header, and the state that was not taken.
+    /// Returns the header and the remaining state.
     ///
     /// # Errors
-    /// `Damaged` when the end is missing.
+    /// `Damaged` if the backup is truncated.
     pub fn finish(self) -> Result<(BackupHeader, Bytes), BackupError> {
         match (self.next, self.header) {
             (Next::Nothing, Some(header)) => Ok((header, self.state.unwrap_or_default().freeze())),
@@ -81,7 +81,7 @@ impl BackupReader {
         }
     }
 
-    /// Takes one thing of what has come; false when more has to come first.
+    /// Parses one buffered element. Returns false if more input is needed.
     fn step(&mut self) -> Result<bool, BackupError> {
         match self.next {
             Next::Magic => self.magic(),
@@ -90,7 +90,7 @@ impl BackupReader {
             Next::Part { bytes } => self.part(bytes),
             Next::Digest => self.check_digest(),
             Next::Nothing if self.pending.is_empty() => Ok(false),
-            Next::Nothing => Err(BackupError::Damaged { what: "bytes behind its end" }),
+            Next::Nothing => Err(BackupError::Damaged { what: "it has trailing bytes" }),
         }
     }
 
@@ -116,7 +116,7 @@ impl BackupReader {
     fn take_header(&mut self, bytes: usize) -> Result<bool, BackupError> {
         let Some(taken) = self.take(bytes) else { return Ok(false) };
         let header = serde_json::from_slice(&taken)
-            .map_err(|_| BackupError::Damaged { what: "its header can't be read" })?;
+            .map_err(|_| BackupError::Damaged { what: "its header is invalid" })?;
         self.header = Some(header);
         self.next = Next::Length;
         Ok(true)

@@ -1,4 +1,4 @@
-//! Writes a backup. Pure but for where its bytes go.
+//! Streaming backup writer. Pure apart from the caller's output.
 
 use std::io;
 
@@ -7,10 +7,10 @@ use ring::digest::{Context, SHA256};
 
 use super::{FORMAT, MAGIC};
 
-/// Bytes gathered into one part.
+/// The number of bytes buffered per part.
 const PART_BYTES: usize = 256 << 10;
 
-/// Takes the state's bytes in order and writes the backup.
+/// Writes a backup from the serialised state.
 pub struct BackupWriter<W> {
     out: W,
     digest: Context,
@@ -18,7 +18,7 @@ pub struct BackupWriter<W> {
 }
 
 impl<W: io::Write> BackupWriter<W> {
-    /// Writes what stands in front.
+    /// Writes the magic bytes, format version and header.
     ///
     /// # Errors
     /// `out` fails.
@@ -34,7 +34,7 @@ impl<W: io::Write> BackupWriter<W> {
         Ok(writer)
     }
 
-    /// Writes what stands behind the state.
+    /// Writes the end marker and checksum.
     ///
     /// # Errors
     /// `out` fails.

@@ -1,4 +1,4 @@
-//! The chain that this side shows: whether the other side can follow it.
+//! Completes the local certificate chain and checks that peers can verify it.
 
 use rustls::pki_types::CertificateDer;
 
@@ -6,14 +6,13 @@ use crate::facts::Facts;
 use crate::name::name_of;
 use crate::signature::{is_signed_by, unknown_algorithm};
 
-/// Longest chain that is completed.
+/// The maximum length of a completed chain.
 const COMPLETED_MAX: usize = 8;
-/// Most certificates of a chain among which a way to an authority is looked for.
+/// The maximum number of certificates searched for a path to a CA.
 const CHAIN_MAX: usize = 16;
 
-/// Adds the intermediates that `chain` lacks, as OpenSSL does. The root is left out: who trusts it has
-/// it. Of several that would do, one that is valid now is taken first, then a root, then the one
-/// that stays valid longest.
+/// Adds missing intermediates to `chain`, as OpenSSL does. The root is omitted, since verifiers
+/// already have it. Prefers an issuer that is currently valid, then a root, then the latest expiry.
 pub fn complete(
     chain: &mut Vec<CertificateDer<'static>>,
     known: &[CertificateDer<'static>],
@@ -42,8 +41,8 @@ pub fn complete(
     }
 }
 
-/// The intermediate behind the first certificate that has issued it; of several the one that ends last.
-/// Those above it don't count: clients often have another path from there.
+/// The intermediate that issued the leaf; of several, the one that expires last. Higher
+/// intermediates are ignored, because clients often have another path from there.
 pub fn intermediate<'a, 'b>(
     chain: &'a [CertificateDer<'b>],
 ) -> Option<(&'a CertificateDer<'b>, Facts)> {
@@ -53,7 +52,7 @@ pub fn intermediate<'a, 'b>(
     above.max_by_key(|(_, issuer)| issuer.not_after)
 }
 
-/// Those of `among` that have the name of a certificate's issuer.
+/// The certificates in `among` whose subject matches a certificate's issuer name.
 fn issuers<'a, 'b>(
     of: &Facts,
     among: &'a [CertificateDer<'b>],
@@ -62,8 +61,8 @@ fn issuers<'a, 'b>(
     all.filter(move |(_, issuer)| issuer.subject == of.issuer)
 }
 
-/// Those of them whose key has signed it. Clients know more algorithms than this crate, so the name
-/// decides where the signature can't be verified.
+/// The issuers whose key signed the certificate. Clients support more algorithms than this crate,
+/// so a name match suffices if the algorithm is unsupported.
 fn signers<'a, 'b>(
     certificate: &[u8],
     facts: &Facts,
@@ -76,7 +75,7 @@ fn signers<'a, 'b>(
     })
 }
 
-/// Whether signatures lead from the first certificate of a chain to one of the `anchors`.
+/// Whether the leaf of `chain` has a signature path to one of the `anchors`.
 pub fn leads_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) -> bool {
     let chain = &chain[..chain.len().min(CHAIN_MAX)];
     let mut reached: Vec<_> = chain.iter().take(1).collect();
@@ -99,8 +98,8 @@ pub fn leads_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) ->
     false
 }
 
-/// A certificate that stands alone in its file may be a root's. It lacks an intermediate where other
-/// certificates follow it, or where the chain in use has one for it. The words follow "the certificate".
+/// Detects a missing intermediate. A lone leaf may be issued by a root, so it is reported only if
+/// the chain in use contains its intermediate. The text follows "the certificate".
 pub fn lacks_intermediate(
     chain: &[CertificateDer<'_>],
     in_use: &[CertificateDer<'_>],
@@ -112,21 +111,21 @@ pub fn lacks_intermediate(
     }
     if let Some((namesake, _)) = issuers(&facts, behind).next() {
         return Some(format!(
-            "is followed by a certificate of {} that has another key than its issuer: put the right \
-             intermediate behind it",
+            "is followed by a certificate for {} whose key did not sign it: append the issuing \
+             intermediate",
             name_of(namesake)
         ));
     }
     let is_known = issuers(&facts, in_use).any(|(_, issuer)| !issuer.is_self_issued());
     (is_known || !behind.is_empty()).then(|| {
-        "is not followed by the intermediate that issued it, so clients can't reach their root: put \
-         that intermediate behind it"
+        "is not followed by its issuer, so clients cannot build a path to their root CA: append \
+         the issuing intermediate"
             .to_owned()
     })
 }
 
-/// A certificate that stands alone, in place of one with an intermediate, is most often the wrong one
-/// of a CA's two files. Not so if its issuer is a root among `known`, or the one that `in_use` leads to.
+/// Detects a lone leaf replacing a chain with an intermediate, which usually means the wrong one of
+/// a CA's two files. Accepted if its issuer is a root in `known`, or the root of `in_use`.
 pub fn drops_intermediate(
     chain: &[CertificateDer<'_>],
     in_use: &[CertificateDer<'_>],
@@ -139,8 +138,8 @@ pub fn drops_intermediate(
     let is_of_root = intermediates.last()?.issuer == facts.issuer
         || signers(leaf, &facts, known).any(|(_, issuer)| issuer.is_self_issued());
     (!is_of_root).then(|| {
-        "stands alone, while the one in use has an intermediate: put its intermediate behind it, as in \
-         fullchain.pem. If a root has issued it, put that root behind it"
+        "has no intermediate, unlike the certificate in use: append the issuing intermediate, as \
+         in fullchain.pem. If a root CA issued it, append that root"
             .to_owned()
     })
 }

@@ -1,4 +1,4 @@
-//! TLS towards a server.
+//! TLS client configuration.
 
 use std::sync::Arc;
 
@@ -12,24 +12,24 @@ use crate::key::{PairFault, certified_key};
 use crate::signature::provider;
 use crate::trust::Trust;
 
-/// A chain, and the key of its first certificate.
+/// A certificate chain and the private key of its leaf.
 pub type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// What is verified of a server, beside that it has the key of its certificate.
+/// How a server is verified, beyond possession of its private key.
 #[derive(Debug, Clone)]
 pub enum ServerCheck {
-    /// Nothing.
+    /// No further verification.
     Nothing,
-    /// Its chain.
+    /// Verify the chain.
     Chain(Arc<Trust>),
-    /// Its chain and its name.
+    /// Verify the chain and the hostname.
     ChainAndHost(Arc<Trust>),
 }
 
-/// The settings of a client that speaks TLS 1.2 and 1.3.
+/// Builds a client configuration for TLS 1.2 and 1.3.
 ///
 /// # Errors
-/// The `identity` can't be shown.
+/// The `identity` is unusable.
 pub fn client_config(
     check: ServerCheck,
     identity: Option<Identity>,

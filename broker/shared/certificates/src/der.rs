@@ -1,8 +1,8 @@
-//! The little DER that the libraries leave out.
+//! Minimal DER helpers that the libraries do not provide.
 
 use x509_parser::asn1_rs::{Any, FromDer as _, Tag};
 
-/// One element.
+/// Encodes one DER element.
 #[must_use]
 pub fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut der = vec![tag];
@@ -18,13 +18,13 @@ pub fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     der
 }
 
-/// Whether a file begins with a SEQUENCE of more than 127 bytes, as no text does.
+/// Whether a file starts with a SEQUENCE of more than 127 bytes, which text never does.
 #[must_use]
 pub const fn is_der(bytes: &[u8]) -> bool {
     matches!(bytes, [0x30, 0x81..=0x84, ..])
 }
 
-/// What is signed, by which algorithm, and the signature. Source: RFC 5280 section 4.1.
+/// Returns the signed data, algorithm and signature. Source: RFC 5280 section 4.1.
 pub(crate) fn signed_parts(signed: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (inside, []) = sequence(signed)? else { return None };
     let (_, after) = sequence(inside)?;
@@ -33,20 +33,20 @@ pub(crate) fn signed_parts(signed: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     Some((message, algorithm, bits(after)?))
 }
 
-/// The kind of a key, and the key. Source: RFC 5280 section 4.1.2.7.
+/// Returns the key algorithm and the public key. Source: RFC 5280 section 4.1.2.7.
 pub(crate) fn key_parts(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let (inside, []) = sequence(key)? else { return None };
     let (kind, after) = sequence(inside)?;
     Some((kind, bits(after)?))
 }
 
-/// What a SEQUENCE holds, and what follows it.
+/// Returns the contents of a SEQUENCE and the remaining input.
 fn sequence(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (after, element) = Any::from_der(der).ok()?;
     (element.header.tag() == Tag::Sequence).then_some((element.data, after))
 }
 
-/// A BIT STRING of whole bytes, with nothing behind it.
+/// Parses a byte-aligned BIT STRING without trailing data.
 fn bits(der: &[u8]) -> Option<&[u8]> {
     let ([], element) = Any::from_der(der).ok()? else { return None };
     let is_whole = element.header.tag() == Tag::BitString && element.data.first() == Some(&0);

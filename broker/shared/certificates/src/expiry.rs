@@ -1,19 +1,19 @@
-//! When the end of a certificate is near enough for a warning.
+//! Thresholds for certificate expiry warnings.
 
 const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
-/// The shortest life of a certificate that is renewed 30 days before its end.
+/// The shortest lifetime for which renewal is due 30 days before expiry.
 const FULL_LIFE: i64 = 90 * DAY;
 
-/// More certificates than this in one place are a general trust store, such as a system's. Some of its
-/// members are always near their end.
+/// A larger bundle is treated as a general trust store, such as the system's, in which some
+/// certificates are always close to expiry.
 pub const BUNDLE_MAX: usize = 16;
 
-/// When the warning begins that a long-lived certificate gets with so many `days` left.
+/// The start time of the warning that a long-lived certificate gets `days` before expiry.
 ///
-/// Renewal is due with a third of the life left, so the thresholds shrink with a life below 90 days.
-/// The first one also leaves a punctual renewal the time to happen.
+/// Renewal is due with a third of the lifetime left, so thresholds scale down for lifetimes below
+/// 90 days. The first threshold also allows time for a scheduled renewal to complete.
 #[must_use]
 pub fn threshold(not_before: i64, not_after: i64, days: i64) -> i64 {
     let life = (not_after - not_before).max(0);

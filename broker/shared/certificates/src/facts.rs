@@ -1,4 +1,4 @@
-//! What a certificate says, as far as it decides whom it may vouch for.
+//! The parsed certificate fields and extensions that chain verification needs.
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 use x509_parser::certificate::X509Certificate;
@@ -10,23 +10,23 @@ use x509_parser::x509::X509Version;
 use crate::fault::Fault;
 use crate::key::{P521, unusable};
 
-/// What a certificate is shown as.
+/// The TLS role in which a certificate is presented.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Purpose {
-    /// The side that connects.
+    /// TLS client.
     Client,
-    /// The side that listens.
+    /// TLS server.
     Server,
 }
 
-/// What a certificate says. Names and keys are in DER, and compared as such.
+/// The parsed fields of a certificate. Names and keys are stored and compared as DER.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Facts {
-    /// Its own name.
+    /// The subject name.
     pub subject: Vec<u8>,
-    /// Its issuer's name.
+    /// The issuer name.
     pub issuer: Vec<u8>,
-    /// The serial number, as it is written.
+    /// The raw serial number.
     pub serial: Vec<u8>,
     /// The SubjectPublicKeyInfo.
     pub key: Vec<u8>,
@@ -34,30 +34,30 @@ pub struct Facts {
     pub not_before: i64,
     /// Unix seconds.
     pub not_after: i64,
-    /// It has no extensions, and could have none: X.509 version 1.
+    /// Whether it is X.509 version 1, which has no extensions.
     is_version_1: bool,
     extensions: Extensions,
 }
 
-/// What its extensions say; all is absent in version 1.
+/// The parsed extensions; all absent in version 1.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Extensions {
     basic_constraints: Option<BasicConstraints>,
     key_usage: Option<KeyUsage>,
-    /// The purposes of the extended key usage; `None`: there is none.
+    /// The extended key usages; `None` if the extension is absent.
     purposes: Option<Vec<Purpose>>,
     has_name_constraints: bool,
-    /// One is damaged, or there twice.
+    /// An extension is malformed or duplicated.
     is_damaged: bool,
-    /// The name of one that is critical, and not verified here.
+    /// The name of an unsupported critical extension.
     unknown: Option<String>,
 }
 
 impl Facts {
-    /// Reads a certificate, trusted or not; `None`: it is none.
+    /// Parses a certificate without verifying it; `None` if it is malformed.
     pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (rest, parsed) = X509Certificate::from_der(certificate).ok()?;
-        // What is signed must name the algorithm that it is signed by. Source: RFC 5280 section 4.1.1.2.
+        // The inner and outer signature algorithms must match. Source: RFC 5280 section 4.1.1.2.
         let is_whole = rest.is_empty() && parsed.signature == parsed.signature_algorithm;
         is_whole.then(|| Self {
             subject: parsed.subject().as_raw().to_vec(),
@@ -71,18 +71,18 @@ impl Facts {
         })
     }
 
-    /// It names itself as its issuer, as roots do.
+    /// Whether the issuer equals the subject, as in a root.
     pub fn is_self_issued(&self) -> bool {
         self.subject == self.issuer
     }
 
-    /// Whether this Unix second is within its dates.
+    /// Whether this Unix time is within the validity period.
     pub fn is_valid_at(&self, seconds: i64) -> bool {
         (self.not_before..=self.not_after).contains(&seconds)
     }
 
-    /// Whether it is an authority's, by OpenSSL's rule: one that has no extensions must be a root, one that
-    /// has some must say so by one of them.
+    /// Whether it is a CA by OpenSSL's rule: a root without extensions, or a certificate that an
+    /// extension marks as a CA.
     pub fn is_authority(&self) -> bool {
         if self.is_version_1 {
             return self.is_self_issued();
@@ -93,12 +93,12 @@ impl Facts {
             && basic_constraints.as_ref().map_or(may_sign.is_some(), |basic| basic.ca)
     }
 
-    /// Whether it says itself that it is an authority's, as it must where nobody has listed it.
+    /// Whether it is explicitly marked as a CA, as required unless it is a trust anchor.
     pub(crate) fn is_marked_authority(&self) -> bool {
         !self.is_version_1 && self.is_authority() && self.has_ca_flag()
     }
 
-    /// Whether anything in it says so, even if another part forbids it to sign.
+    /// Whether any field marks it as a CA, even if another forbids signing.
     pub(crate) fn claims_authority(&self) -> bool {
         self.is_authority() || self.has_ca_flag()
     }
@@ -107,12 +107,12 @@ impl Facts {
         self.extensions.basic_constraints.as_ref().is_some_and(|basic| basic.ca)
     }
 
-    /// Whether its extended key usage allows a purpose, for itself and for what it issues.
+    /// Whether its extended key usage allows a purpose, for itself and certificates it issues.
     pub fn allows(&self, purpose: Purpose) -> bool {
         self.extensions.purposes.as_ref().is_none_or(|purposes| purposes.contains(&purpose))
     }
 
-    /// Whether its holder may show it, by both kinds of key usage.
+    /// Whether both key usage and extended key usage allow this purpose.
     pub fn is_for(&self, purpose: Purpose) -> bool {
         let may_prove = |usage: &KeyUsage| match purpose {
             Purpose::Client => usage.digital_signature() || usage.key_agreement(),
@@ -121,12 +121,12 @@ impl Facts {
         self.allows(purpose) && self.extensions.key_usage.as_ref().is_none_or(may_prove)
     }
 
-    /// The name of an extension that is critical, and can't be verified.
+    /// The name of an unsupported critical extension.
     pub fn unknown_extension(&self) -> Option<&str> {
         self.extensions.unknown.as_deref()
     }
 
-    /// What its key is, if no signature by that key is accepted.
+    /// A description of its key, if signatures by that key are not accepted.
     pub fn unverifiable_key(&self) -> Option<String> {
         unusable(&self.key).filter(|kind| kind != P521)
     }
@@ -138,13 +138,13 @@ impl Facts {
         if now < self.not_before { Err(Fault::NotValidYet) } else { Ok(()) }
     }
 
-    /// Checks the extensions of the first certificate of a chain.
+    /// Checks the extensions of a leaf certificate.
     pub(crate) fn check_as_holder(&self, purpose: Purpose) -> Result<(), Fault> {
         self.check_extensions()?;
         if self.is_for(purpose) { Ok(()) } else { Err(Fault::Purpose) }
     }
 
-    /// Checks the extensions of an authority with so many intermediates `below` it.
+    /// Checks the extensions of a CA that has `below` intermediates under it.
     pub(crate) fn check_as_issuer(&self, purpose: Purpose, below: usize) -> Result<(), Fault> {
         self.check_extensions()?;
         let basic = self.extensions.basic_constraints.as_ref();
@@ -166,18 +166,18 @@ impl Facts {
         }
     }
 
-    /// Whether a revocation list may be its own.
+    /// Whether it may sign CRLs.
     pub fn may_sign_lists(&self) -> bool {
         self.extensions.key_usage.as_ref().is_none_or(KeyUsage::crl_sign)
     }
 }
 
-/// A time of rustls in Unix seconds.
+/// Converts a rustls time to Unix seconds.
 pub fn unix_seconds(time: UnixTime) -> i64 {
     time.as_secs().try_into().unwrap_or(i64::MAX)
 }
 
-/// Unix seconds as people read them.
+/// Formats Unix seconds as a readable date.
 pub fn date(seconds: i64) -> String {
     ASN1Time::from_timestamp(seconds).map_or_else(|_| "?".to_owned(), |time| time.to_string())
 }
@@ -201,8 +201,8 @@ impl Extensions {
                 }
                 ParsedExtension::NameConstraints(_) => found.has_name_constraints = true,
                 ParsedExtension::ParseError { .. } => found.is_damaged = true,
-                // Any policy is good enough here. A CA that demands one does so by another extension.
-                // Source: RFC 5280 section 6.1.5.
+                // Any policy is accepted: a CA requires one through a different extension. Source:
+                // RFC 5280 section 6.1.5.
                 ParsedExtension::CertificatePolicies(_)
                 | ParsedExtension::CRLDistributionPoints(_)
                 | ParsedExtension::SubjectAlternativeName(_)
@@ -218,7 +218,7 @@ impl Extensions {
     }
 }
 
-/// As OpenSSL calls it.
+/// OpenSSL's name for an extension.
 fn extension_name(id: &str) -> String {
     match id {
         "2.5.29.33" => "policyMappings".to_owned(),

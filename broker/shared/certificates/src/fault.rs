@@ -1,4 +1,4 @@
-//! Why a chain is refused.
+//! Certificate chain verification errors.
 
 use std::sync::Arc;
 
@@ -8,107 +8,107 @@ use crate::key::USABLE;
 use crate::signature::algorithm_name;
 use crate::words::spelled;
 
-/// Why a chain is refused. Its text follows "the certificate", and says what to do.
+/// A chain verification error. Its message follows "the certificate" and includes a remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// It is no certificate, or has an extension twice or damaged.
-    #[error("or one above it is damaged: issue it again")]
+    /// The certificate cannot be parsed, or has a duplicate or malformed extension.
+    #[error("or one of its issuers is malformed: reissue it")]
     Unreadable,
-    /// It or an issuer has ended.
-    #[error("or one above it has expired: renew it, or set the clock")]
+    /// The certificate or an issuer has expired.
+    #[error("or one of its issuers has expired: renew it, or correct the clock")]
     Expired,
-    /// It or an issuer has not begun.
-    #[error("or one above it is not valid yet: check the clocks")]
+    /// The certificate or an issuer is not valid yet.
+    #[error("or one of its issuers is not valid yet: check the clocks")]
     NotValidYet,
-    /// Its usages, or those of an issuer, exclude this one.
+    /// The key usages of the certificate or an issuer exclude this purpose.
     #[error(
-        "or one above it is for another purpose: it needs the key usage digitalSignature, and the \
-         extended key usage serverAuth for a server or clientAuth for a client"
+        "or one of its issuers is for another purpose: it needs the key usage digitalSignature, \
+         and the extended key usage serverAuth for a server or clientAuth for a client"
     )]
     Purpose,
-    /// No issuer of its name is trusted.
+    /// No trusted CA matches the issuer name.
     #[error(
-        "does not lead to a trusted CA: add its CA to the CA file, or the certificate itself if it is \
-         self-signed, and have the intermediates sent with it"
+        "does not chain to a trusted CA: add its CA to the CA file, or the certificate itself if \
+         it is self-signed, and make sure that its intermediates are sent"
     )]
     UnknownIssuer,
-    /// A trusted CA has its issuer's name, but not byte for byte.
+    /// A trusted CA matches the issuer name, but not byte for byte.
     #[error(
-        "names its CA in another string type or case than the CA's own certificate does: trust the \
-         edition of that certificate which issued it, or issue it again"
+        "has an issuer name that differs from the CA's subject in string type or case: trust the \
+         version of the CA certificate that issued it, or reissue it"
     )]
     IssuerSpelling,
-    /// An issuer of its name is trusted, and has another key.
+    /// A trusted CA matches the issuer name, but has a different key.
     #[error(
-        "is not signed by the trusted CA of its issuer's name, or its holder has another key: trust the \
-         right CA, or issue it again"
+        "is not signed by the trusted CA with its issuer name, or was presented with the wrong \
+         private key: trust the correct CA, or reissue it"
     )]
     BadSignature,
-    /// The name of an algorithm that is unsafe or unknown.
+    /// The named signature algorithm is insecure or unsupported.
     #[error(
-        "or one above it is signed with {0}, which is not accepted: issue it again with SHA-256, \
+        "or one of its issuers is signed with {0}, which is not accepted: reissue it with SHA-256, \
          SHA-384 or SHA-512"
     )]
     Algorithm(String),
-    /// What the key is, which is unsafe or unknown.
-    #[error("or one above it has a key that is {0}: {USABLE}")]
+    /// The described key is insecure or unsupported.
+    #[error("or one of its issuers has a key that is {0}: {USABLE}")]
     Key(String),
-    /// The name of the extension, where it is known.
+    /// An unsupported critical extension, with its name if known.
     #[error(
-        "or one above it has the critical extension {}, which can't be verified: issue it again \
-         without the mark `critical`",
-        .0.as_deref().unwrap_or("of another kind than usages, names and constraints")
+        "or one of its issuers has the critical extension {}, which is not supported: reissue it \
+         without the `critical` flag",
+        .0.as_deref().unwrap_or("of an unknown type (not a key usage, name or constraint)")
     )]
     CriticalExtension(Option<String>),
-    /// An authority's certificate is shown as a client's or a server's.
-    #[error("is an authority's (CA:TRUE): issue one with basicConstraints CA:FALSE")]
+    /// A CA certificate was presented as a client or server certificate.
+    #[error("is a CA certificate (CA:TRUE): issue one with basicConstraints CA:FALSE")]
     Authority,
-    /// Its issuer is no authority.
-    #[error("is signed by a certificate that is no CA: that one needs CA:TRUE and keyCertSign")]
+    /// The issuer is not a CA.
+    #[error("is signed by a non-CA certificate: the issuer needs CA:TRUE and keyCertSign")]
     IssuerNoAuthority,
-    /// An issuer allows fewer CAs below it.
-    #[error("has more CAs above it than the path length of one of them allows: issue it higher up")]
+    /// An issuer's path length constraint is exceeded.
+    #[error("has a chain that exceeds a CA's path length limit: issue it closer to the root")]
     PathLength,
-    /// An issuer may not vouch for one of its names.
+    /// A name violates an issuer's name constraints.
     #[error(
-        "has a name that the name constraints of its CA forbid, or they are constraints on directory \
-         names or URIs, which can't be verified: change the name or the constraints"
+        "violates the name constraints of its CA, or they constrain directory names or URIs, which \
+         is not supported: change the name or the constraints"
     )]
     NameConstraints,
     /// Only webpki verifies name constraints, and it can't read this chain.
     #[error(
-        "can't be held against the name constraints of its CA: issue it as X.509 version 3 with a \
-         subjectAltName, and without a critical certificatePolicies or RSA-PSS in its chain"
+        "cannot be checked against the name constraints of its CA: issue it as X.509 version 3 \
+         with a subjectAltName, and without a critical certificatePolicies or RSA-PSS in its chain"
     )]
     UncheckedConstraints,
-    /// The search for a path has reached its limit.
-    #[error("comes with too many other certificates: send only its own intermediates")]
+    /// Path building reached its limit.
+    #[error("was sent with too many other certificates: send only its own intermediates")]
     TooComplex,
-    /// Only a library that verifies with webpki alone says so.
+    /// X.509 version 1. Reported only by libraries that verify with webpki alone.
     #[error(
-        "is of X.509 version 1, which this driver can't read: issue it again with a subjectAltName"
+        "is X.509 version 1, which this driver does not support: reissue it with a subjectAltName"
     )]
     Version1,
-    /// It names no host at all.
-    #[error("names no host: issue it again with a subjectAltName")]
+    /// The certificate contains no hostname.
+    #[error("contains no hostname: reissue it with a subjectAltName")]
     NoHost,
-    /// It is for other hosts.
+    /// The hostname does not match.
     #[error(
-        "is not valid for name \"{wanted}\", but for {named}: connect to such a name, or add this one \
-         to its subjectAltName"
+        "is not valid for name \"{wanted}\", only for {named}: connect to a listed name, or add \
+         this one to its subjectAltName"
     )]
     OtherHost {
-        /// The host that was asked for.
+        /// The requested host.
         wanted: String,
-        /// The first of its hosts.
+        /// The first few hosts in the certificate.
         named: String,
     },
-    /// Any other cause, in words.
-    #[error("is refused: {0}")]
+    /// Any other cause, as text.
+    #[error("was rejected: {0}")]
     Other(String),
 }
 
-/// Most hosts of a certificate that a message names.
+/// The maximum number of hosts listed in a message.
 const HOSTS_MAX: usize = 5;
 
 impl Fault {
@@ -157,7 +157,7 @@ impl From<&CertificateError> for Fault {
                 Self::Algorithm(algorithm_name(signature_algorithm_id))
             }
             E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-                Self::Key("of a kind that can't verify its signature".to_owned())
+                Self::Key("of the wrong type for the signature algorithm".to_owned())
             }
             E::NotValidForNameContext { expected, presented } => {
                 // webpki writes `DnsName("host")` and `IpAddress(address)`.
@@ -188,7 +188,7 @@ impl From<rustls::Error> for Fault {
     }
 }
 
-/// rustls chooses the alert by the error, so its own errors stand where it has one.
+/// rustls derives the alert from the error, so its own variants are used where they exist.
 impl From<Fault> for rustls::Error {
     fn from(fault: Fault) -> Self {
         Self::InvalidCertificate(match fault {

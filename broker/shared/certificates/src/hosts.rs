@@ -1,4 +1,4 @@
-//! The hosts that a server's certificate is for.
+//! Hostname matching for server certificates.
 
 use std::net::IpAddr;
 
@@ -25,20 +25,20 @@ pub fn all_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     [dns_names(certificate), names(certificate, address)].concat()
 }
 
-/// The wildcard that covers a name. It stands for one label. Source: RFC 6125 section 6.4.3.
+/// The single-label wildcard that matches a name. Source: RFC 6125 section 6.4.3.
 #[must_use]
 pub fn wildcard_of(name: &str) -> Option<String> {
     name.split_once('.').map(|(_, parent)| format!("*.{parent}"))
 }
 
-/// Whether a certificate with the DNS names `own` is for `name`. All are in lower case.
+/// Whether the DNS names `own` match `name`. All must be in lower case.
 #[must_use]
 pub fn covers(own: &[String], name: &str) -> bool {
     let wildcard = wildcard_of(name);
     own.iter().any(|one| one == name || Some(one) == wildcard.as_ref())
 }
 
-/// The DNS names and IP addresses that `old` is for, and `new` is not.
+/// The DNS names and IP addresses covered by `old` but not by `new`.
 #[must_use]
 pub fn lost_names(old: &CertificateDer<'_>, new: &CertificateDer<'_>) -> Vec<String> {
     let (mut lost, kept) = (all_names(old), all_names(new));
@@ -46,8 +46,8 @@ pub fn lost_names(old: &CertificateDer<'_>, new: &CertificateDer<'_>) -> Vec<Str
     lost
 }
 
-/// Checks that a certificate is for `host`. The common name counts only where the certificate has no
-/// other name of a host. Source: RFC 6125 section 6.4.4.
+/// Checks that a certificate is valid for `host`. The common name is used only if the certificate
+/// has no other hostname. Source: RFC 6125 section 6.4.4.
 pub(crate) fn check_host(
     certificate: &CertificateDer<'_>,
     host: &ServerName<'_>,

@@ -1,8 +1,8 @@
-//! What the broker and the operator know about certificates, so that both judge them alike.
+//! Certificate parsing and verification, shared by the broker and the operator.
 //!
-//! [`pem`] reads files, and [`Facts`] and [`name`] read one certificate. [`Trust`] decides whether a
-//! chain is accepted, and a [`Fault`] says why not. [`chain`] looks at the chain that this side
-//! shows. Times are Unix seconds, and are passed in. Pure.
+//! [`pem`] parses files; [`Facts`] and [`name`] parse one certificate. [`Trust`] verifies a chain
+//! and reports a [`Fault`]. [`chain`] checks the local chain. Times are passed in as Unix seconds.
+//! Pure.
 
 pub mod chain;
 mod client;

@@ -1,4 +1,4 @@
-//! Names in certificates, lists and requests, in every string type.
+//! X.509 names in certificates, CRLs and CSRs, in every ASN.1 string type.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const PRINTED_MAX: usize = 200;
 /// up to four bytes.
 const COMMON_NAME_BYTES_MAX: usize = 256;
 
-/// The value of a part of a name; `None`: it is no text.
+/// The value of a name attribute; `None` if it is not text.
 #[must_use]
 pub fn text<'a>(attribute: &AttributeTypeAndValue<'a>) -> Option<Cow<'a, str>> {
     let value = attribute.attr_value();
@@ -40,7 +40,7 @@ pub fn first_common_name(name: &X509Name<'_>) -> Option<String> {
     name.iter_common_name().next().and_then(text).map(Cow::into_owned)
 }
 
-/// A name for a message, whoever wrote it: `O=Works, CN=pump`. It is short, and on one line.
+/// Formats an untrusted name as one short line for messages: `O=Works, CN=pump`.
 #[must_use]
 pub fn printable(name: &X509Name<'_>) -> String {
     let part = |attribute: &AttributeTypeAndValue<'_>| {
@@ -54,23 +54,23 @@ pub fn printable(name: &X509Name<'_>) -> String {
     }
 }
 
-/// The same of a name in DER.
+/// Formats a DER-encoded name for messages.
 #[must_use]
 pub fn printable_der(name: &[u8]) -> String {
     X509Name::from_der(name).map_or_else(|_| UNREADABLE.to_owned(), |(_, name)| printable(&name))
 }
 
-/// The same of a certificate's subject.
+/// Formats a certificate's subject for messages.
 #[must_use]
 pub fn name_of(certificate: &CertificateDer<'_>) -> String {
     let parsed = X509Certificate::from_der(certificate);
     parsed.map_or_else(|_| UNREADABLE.to_owned(), |(_, parsed)| printable(parsed.subject()))
 }
 
-const UNREADABLE: &str = "(it can't be read)";
+const UNREADABLE: &str = "(unreadable)";
 
-/// The Common Names of a certificate's subject, in order. `None` stands for one that is empty, too
-/// long, or not printable text.
+/// The subject's Common Names, in order. An entry is `None` if it is empty, too long or not
+/// printable.
 #[must_use]
 pub fn common_names(certificate: &CertificateDer<'_>) -> Vec<Option<Arc<str>>> {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return Vec::new() };
@@ -81,7 +81,7 @@ pub fn common_names(certificate: &CertificateDer<'_>) -> Vec<Option<Arc<str>>> {
     names.map(|name| text(name).filter(is_usable).map(Arc::from)).collect()
 }
 
-/// The first of the [`common_names`], which is how Mosquitto names a client.
+/// The first of the [`common_names`], which Mosquitto uses as the username.
 #[must_use]
 pub fn client_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     common_names(certificate).into_iter().next()?
@@ -95,8 +95,8 @@ pub fn common_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     name
 }
 
-/// The subject of a certificate as RFC 2253 writes it, last RDN first, which is how Mosquitto
-/// names a client by it: `CN=pump,OU=field,O=Works`. `None` if it is empty or too long.
+/// The subject in RFC 2253 format, last RDN first, as Mosquitto uses it for usernames:
+/// `CN=pump,OU=field,O=Works`. `None` if it is empty or too long.
 #[must_use]
 pub fn subject_name(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
@@ -127,7 +127,7 @@ fn rfc_2253(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     Some(written)
 }
 
-/// Longest subject that is a user name, in bytes.
+/// The maximum length of a subject used as a username, in bytes.
 const SUBJECT_BYTES_MAX: usize = 4 * 1024;
 
 fn short_name(id: &str) -> Option<&'static str> {
@@ -155,8 +155,8 @@ pub(crate) const SHORT_NAMES: [(&str, &str); 4] = [
     ("1.3.6.1.4.1.311.60.2.1", "1=jurisdictionL 2=jurisdictionST 3=jurisdictionC"),
 ];
 
-/// As OpenSSL does it: what RFC 2253 gives a meaning is escaped, and each byte that is no printable
-/// ASCII is written as two digits.
+/// Escapes like OpenSSL: RFC 2253 special characters get a backslash, and bytes outside printable
+/// ASCII become two hex digits.
 fn escape(value: &str, into: &mut String) {
     let last = value.len().saturating_sub(1);
     for (at, byte) in value.bytes().enumerate() {

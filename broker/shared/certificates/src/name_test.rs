@@ -1,4 +1,4 @@
-//! Names in every string type, made by the `openssl` program.
+//! Tests for names in every string type, generated with `openssl`.
 
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer as _};
 

@@ -1,7 +1,8 @@
-//! The way from a certificate up to a trusted authority, for chains that webpki can't read.
+//! Certification path validation for chains that webpki cannot parse.
 //!
-//! Anybody can bring a chain here, by adding a certificate that webpki stumbles over. So this checks
-//! all that webpki checks, and refuses an authority with name constraints. Spec: RFC 5280 section 6.1.
+//! Any peer can force this fallback by adding a certificate that webpki fails on. It therefore
+//! repeats all of webpki's checks, and rejects CAs with name constraints. Spec: RFC 5280 section
+//! 6.1.
 
 use rustls::pki_types::CertificateDer;
 
@@ -9,27 +10,27 @@ use crate::facts::{Facts, Purpose};
 use crate::fault::Fault;
 use crate::signature::{is_signed_by, unknown_algorithm};
 
-/// Issuers that are tried for one chain, each with at most one signature. What the other side sends
-/// must not keep a worker busy.
+/// The maximum number of issuers tried per chain, each costing at most one signature check. Bounds
+/// the work that a peer can cause.
 const ISSUERS_MAX: u32 = 32;
-/// Most intermediates of a path, as in webpki.
+/// The maximum number of intermediates in a path, as in webpki.
 const INTERMEDIATES_MAX: usize = 6;
 
-/// Looks for ways up, at one moment.
+/// Builds certification paths that are valid at a given time.
 pub(crate) struct Paths<'a> {
-    /// Authorities that are trusted.
+    /// The trusted CAs.
     pub(crate) trusted: &'a [Facts],
-    /// What the other side has sent beside its own.
+    /// The certificates that the peer sent in addition to its leaf.
     pub(crate) sent: &'a [(&'a CertificateDer<'a>, Facts)],
     pub(crate) purpose: Purpose,
     pub(crate) now: i64,
 }
 
 impl Paths<'_> {
-    /// Verifies the issuers of a certificate, up to one that is trusted.
+    /// Verifies a certificate's issuers up to a trusted CA.
     ///
     /// # Errors
-    /// Why the last way ends that has an issuer at all.
+    /// The error of the last path for which an issuer was found.
     pub(crate) fn verify(&self, certificate: &[u8], facts: &Facts) -> Result<(), Fault> {
         self.up(certificate, facts, 0, &mut { ISSUERS_MAX })
     }
@@ -37,13 +38,13 @@ impl Paths<'_> {
     /// `below`: how many intermediates are below the issuer. `left`: how many issuers may still be tried.
     fn up(&self, der: &[u8], facts: &Facts, below: usize, left: &mut u32) -> Result<(), Fault> {
         let trusted = self.trusted.iter().map(|issuer| (None, issuer));
-        // A root that is sent along leads nowhere.
+        // A root sent by the peer cannot extend the path.
         let sent = self.sent.iter().filter(|(_, issuer)| !issuer.is_self_issued());
         let issuers = trusted.chain(sent.map(|(der, issuer)| (Some(*der), issuer)));
         let mut reason = Fault::UnknownIssuer;
         for (sent, issuer) in issuers.filter(|(_, issuer)| issuer.subject == facts.issuer) {
             *left = left.checked_sub(1).ok_or(Fault::TooComplex)?;
-            // The issuer comes first, so that no stranger's key is ever computed with.
+            // Verify the issuer first, so that an untrusted key is never used.
             let is_trusted = match sent {
                 None => Ok(()),
                 Some(_) if below == INTERMEDIATES_MAX => Err(Fault::TooComplex),

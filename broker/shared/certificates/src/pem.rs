@@ -1,4 +1,4 @@
-//! What PEM files hold, as people save them, and what is wrong with one that can't be used.
+//! Tolerant PEM parsing, with diagnostics for unusable files.
 
 use std::path::{Path, PathBuf};
 
@@ -11,18 +11,18 @@ use zeroize::Zeroizing;
 
 use crate::der::is_der;
 
-/// Longest file read: thousands of certificates, far above any chain.
+/// The maximum file size: thousands of certificates, far more than any chain.
 pub const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// A file does not hold what it should.
+/// A PEM file does not have the expected content.
 #[derive(Debug, thiserror::Error)]
-#[error("{} holds no usable {what}: {reason}", path.display())]
+#[error("{} contains no usable {what}: {reason}", path.display())]
 pub struct Unusable {
     /// The file.
     pub path: PathBuf,
     /// `certificate`, `private key` or `trust anchor`.
     pub what: &'static str,
-    /// What it holds instead, and what to do.
+    /// The problem and its remedy.
     pub reason: String,
 }
 
@@ -33,8 +33,8 @@ const KEY: &str = "private key";
 const BEGIN: &[u8] = b"-----BEGIN ";
 const MARK: &[u8] = b"\xEF\xBB\xBF";
 
-/// A file's bytes as ASCII: without byte-order marks, and not in UTF-16, as editors and shells of Windows
-/// write them. Files that were joined have a mark each.
+/// Converts a file to ASCII, undoing the UTF-16 and byte-order marks of Windows editors and shells.
+/// Concatenated files have one mark each.
 pub fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     let decode = |read: fn([u8; 2]) -> u16| {
         let units = bytes[2..].chunks_exact(2).map(|unit| read([unit[0], unit[1]]));
@@ -48,7 +48,7 @@ pub fn plain(bytes: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
     }
 }
 
-/// A file in UTF-8 without its byte-order marks. DER stays as it is.
+/// Strips byte-order marks from a UTF-8 file. DER is unchanged.
 pub fn without_marks(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
     if is_der(bytes) {
         return Zeroizing::new(bytes.to_vec());
@@ -60,20 +60,20 @@ pub fn without_marks(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
     text
 }
 
-/// DER as a block of PEM with this label.
+/// Encodes DER as a PEM block with this label.
 pub fn encode(label: &str, der: &[u8]) -> String {
     let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
     format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
-/// Whether every block of a text is whole, whatever it holds.
+/// Whether every PEM block is complete, regardless of its type.
 pub fn is_whole(pem: &[u8]) -> bool {
     let lines = || pem.split(|byte| matches!(byte, b'\n' | b'\r')).map(<[u8]>::trim_ascii_end);
     let ends = lines().filter(|line| line.starts_with(b"-----END ") && line.ends_with(b"-----"));
     damage(pem).is_none() && ends.count() == lines().filter(|line| line.starts_with(BEGIN)).count()
 }
 
-/// The revocation lists of a file: PEM, or DER one after the other. `None`: one is cut short.
+/// The CRLs in a PEM or concatenated DER file; `None` if one is truncated.
 pub fn lists(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     if !is_der(bytes) {
         let lists = CertificateRevocationListDer::pem_slice_iter(bytes);
@@ -88,8 +88,8 @@ pub fn lists(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     Some(lists)
 }
 
-/// Finds a section that the parser would pass over in silence. Says where it is and what to do, in words
-/// that follow the name of the file.
+/// Finds a malformed section that the parser would silently skip. Returns its location and a
+/// remedy, worded to follow the file name.
 pub fn damage(pem: &[u8]) -> Option<String> {
     if is_der(pem) {
         return None;
@@ -102,14 +102,14 @@ pub fn damage(pem: &[u8]) -> Option<String> {
             } else if line.starts_with(b"-----END ") {
                 !std::mem::take(&mut is_open) || contains(line, "-----BEGIN")
             } else {
-                // A whole line of dashes is somebody's ornament.
+                // A complete line of dashes is only a separator.
                 let is_cut = line.contains(&b'B') || whole.ends_with(b"-");
                 is_cut && !line.is_empty() && BEGIN.starts_with(line)
             };
             if is_damaged {
                 return Some(format!(
-                    "is half written or damaged at line {number}: write the whole file again, with \
-                     each -----BEGIN and -----END on a line of its own"
+                    "is truncated or malformed at line {number}: rewrite the whole file, with each \
+                     -----BEGIN and -----END on its own line"
                 ));
             }
         }
@@ -117,19 +117,19 @@ pub fn damage(pem: &[u8]) -> Option<String> {
     None
 }
 
-/// The certificates of a PEM text, at least one.
+/// Parses one or more certificates from PEM.
 pub fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     Ok(with_settings(path, CERTIFICATE, pem)?.into_iter().map(|(der, _)| der).collect())
 }
 
-/// The certificates of authorities in a PEM text, at least one.
+/// Parses one or more CA certificates from PEM.
 pub fn authorities(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     let found = with_settings(path, ANCHOR, pem)?;
     if found.iter().any(|(_, is_limited)| *is_limited) {
         let command = format!("openssl x509 -in {} -out {}", path.display(), beside(path, "plain"));
         let reason = format!(
-            "it limits what a certificate is trusted for (TRUSTED CERTIFICATE), which is not read: \
-             `{command}` writes it without"
+            "it has trust restrictions (TRUSTED CERTIFICATE), which are not supported: remove them \
+             with `{command}`"
         );
         return Err(unusable(path, ANCHOR, reason));
     }
@@ -147,8 +147,8 @@ fn with_settings(
     }
 }
 
-/// The certificates of a PEM text, and whether a user of OpenSSL has limited what each is trusted for.
-/// OpenSSL's other labels are known too. Source: openssl-format-options(1), openssl-x509(1).
+/// Parses the certificates in PEM, each with whether it has OpenSSL trust restrictions. Also
+/// accepts OpenSSL's other labels. Source: openssl-format-options(1), openssl-x509(1).
 ///
 /// # Errors
 /// A block is damaged.
@@ -177,25 +177,25 @@ fn with_usual_labels(pem: &[u8]) -> Zeroizing<Vec<u8>> {
     text
 }
 
-/// A certificate without what OpenSSL has put behind it, and whether that limits it.
+/// Strips OpenSSL's trailing trust settings, and returns whether they restrict the certificate.
 fn without_settings(der: CertificateDer<'static>) -> (CertificateDer<'static>, bool) {
     let Ok((behind, _)) = Any::from_der(&der) else { return (der, false) };
     let Ok(([], settings)) = Any::from_der(behind) else { return (der, false) };
-    // Purposes that it is trusted for, and [0] those that it is not, come first.
+    // The trusted purposes and the rejected purposes (tag [0]) come first.
     let first = Any::from_der(settings.data).ok().map(|(_, first)| first.header.tag());
     let is_limited = first.is_some_and(|tag| tag == Tag::Sequence || tag == Tag(0));
     let certificate = der[..der.len() - behind.len()].to_vec();
     (certificate.into(), is_limited)
 }
 
-/// The private key of a PEM text.
+/// Parses a private key from PEM.
 pub fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
     let is_encrypted = contains(pem, "ENCRYPTED PRIVATE KEY-----") || contains(pem, "4,ENCRYPTED");
     if is_encrypted {
         let command = format!("openssl pkey -in {} -out {}", path.display(), beside(path, "plain"));
         let reason = format!(
-            "it is encrypted, and nobody is there to type its passphrase: write it without one by \
-             `{command}`, and name that file"
+            "it is encrypted, and passphrases are not supported: decrypt it with `{command}`, and \
+             use that file"
         );
         return Err(unusable(path, KEY, reason));
     }
@@ -209,15 +209,15 @@ fn unusable(path: &Path, what: &'static str, reason: String) -> Unusable {
     Unusable { path: path.to_owned(), what, reason }
 }
 
-/// What is wrong with a PEM text that the parser gives up on, and what to do.
+/// Describes a PEM parse error and its remedy.
 fn broken(error: &Error) -> String {
     match error {
         Error::MissingSectionEnd { .. } | Error::IllegalSectionStart { .. } => {
-            "it is half written, as a -----BEGIN or -----END line is cut off or missing: write the \
-             whole file again"
+            "it is truncated (a -----BEGIN or -----END line is incomplete or missing): rewrite the \
+             whole file"
                 .to_owned()
         }
-        _ => "it is damaged, as a block is no base64: write the whole file again".to_owned(),
+        _ => "it is malformed (a block is not valid base64): rewrite the whole file".to_owned(),
     }
 }
 
@@ -225,17 +225,17 @@ fn contains(pem: &[u8], text: &str) -> bool {
     pem.windows(text.len()).any(|part| part == text.as_bytes())
 }
 
-/// The name of a file beside another, for a command that writes it.
+/// A sibling file name, for the output of a suggested command.
 fn beside(path: &Path, kind: &str) -> String {
     let extension = path.extension().unwrap_or_default().to_string_lossy();
     let new: PathBuf = path.with_extension(format!("{kind}.{extension}"));
     new.display().to_string().trim_end_matches('.').to_owned()
 }
 
-/// What a file has that does not have `what`, and what to do.
+/// Describes the content found in place of `what`, and the remedy.
 fn instead(path: &Path, what: &'static str, pem: &[u8]) -> String {
     if pem.trim_ascii().is_empty() {
-        return "it is empty: write the whole file again".to_owned();
+        return "it is empty: rewrite the whole file".to_owned();
     }
     let labels = labels(pem);
     let has = |kind: &str| labels.iter().any(|label| label.ends_with(kind));
@@ -247,23 +247,23 @@ fn instead(path: &Path, what: &'static str, pem: &[u8]) -> String {
     }
     if (what == KEY && has("CERTIFICATE")) || (what == CERTIFICATE && has("PRIVATE KEY")) {
         return format!(
-            "it holds a {} instead: are certfile and keyfile (server_certificate, server_key) swapped?",
+            "it contains a {} instead: are certfile and keyfile (server_certificate, server_key) swapped?",
             if what == KEY { CERTIFICATE } else { KEY }
         );
     }
     if has("CERTIFICATE REQUEST") {
-        return "it holds a request for a certificate: have an authority sign it, and name what comes \
-                back"
+        return "it contains a certificate signing request: have a CA sign it, and use the issued \
+            certificate"
             .to_owned();
     }
     if has("PKCS7") {
         let new = beside(path, "pem");
         return format!(
-            "it is in PKCS #7: `openssl pkcs7 -print_certs -in {} -out {new}` writes it as it is needed",
+            "it is in PKCS #7 format: convert it with `openssl pkcs7 -print_certs -in {} -out {new}`",
             path.display()
         );
     }
-    format!("it holds {} instead", labels.join(", "))
+    format!("it contains {} instead", labels.join(", "))
 }
 
 fn labels(pem: &[u8]) -> Vec<String> {
@@ -272,18 +272,18 @@ fn labels(pem: &[u8]) -> Vec<String> {
     labels.map(|label| String::from_utf8_lossy(label).into_owned()).collect()
 }
 
-/// The file is no PEM: is it DER?
+/// Diagnoses a file without PEM labels, which may be DER.
 fn without_labels(path: &Path, what: &'static str, pem: &[u8]) -> String {
     if !matches!(Any::from_der(pem), Ok((_, any)) if any.header.tag() == Tag::Sequence) {
-        return "it is no PEM file: it has no line that begins with -----BEGIN".to_owned();
+        return "it is not a PEM file: no line starts with -----BEGIN".to_owned();
     }
     let command = match what {
         KEY => "openssl pkey",
         _ => "openssl x509",
     };
     format!(
-        "it is in DER: `{command} -inform der -in {} -out {}` writes it as PEM, and \
-         `openssl pkcs12 -nodes` does where it is a .p12 or .pfx",
+        "it is in DER format: convert it to PEM with `{command} -inform der -in {} -out {}`, or \
+         with `openssl pkcs12 -nodes` if it is a .p12 or .pfx file",
         path.display(),
         beside(path, "pem")
     )

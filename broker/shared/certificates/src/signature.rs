@@ -1,7 +1,7 @@
-//! Signatures of certificates, revocation lists, requests and handshakes.
+//! Signature verification for certificates, CRLs, CSRs and TLS handshakes.
 //!
-//! ring verifies what it can. RustCrypto verifies the rest: ECDSA with SHA-512 or on P-521, and RSA-PSS
-//! with a salt of another length than its hash. MD5, SHA-1 and short RSA keys are refused.
+//! Uses ring where possible, and RustCrypto for ECDSA with SHA-512 or on P-521, and for RSA-PSS
+//! whose salt and hash lengths differ. MD5, SHA-1 and short RSA keys are rejected.
 
 use std::sync::{Arc, LazyLock};
 
@@ -39,10 +39,10 @@ static P384_SHA512: Ecdsa = Ecdsa(alg_id::ECDSA_P384, alg_id::ECDSA_SHA512, &SHA
 static P521_SHA256: Ecdsa = Ecdsa(alg_id::ECDSA_P521, alg_id::ECDSA_SHA256, &SHA256);
 static P521_SHA384: Ecdsa = Ecdsa(alg_id::ECDSA_P521, alg_id::ECDSA_SHA384, &SHA384);
 static P521_SHA512: Ecdsa = Ecdsa(alg_id::ECDSA_P521, alg_id::ECDSA_SHA512, &SHA512);
-/// TLS 1.3 takes the first alone. Up to TLS 1.2 a scheme leaves the curve open.
+/// TLS 1.3 uses only the first. Up to TLS 1.2, a scheme does not specify the curve.
 static WITH_SHA512: [Algorithm; 3] = [&P521_SHA512, &P384_SHA512, &P256_SHA512];
 
-/// The one place that names the cryptography in use.
+/// The crypto provider. This is the only place that selects it.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::clone(&PROVIDER)
@@ -53,13 +53,13 @@ pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     let known = &mut provider.signature_verification_algorithms;
     let others: [Algorithm; 2] = [&P521_SHA256, &P521_SHA384];
     known.all = [known.all, &WITH_SHA512[..], &others[..]].concat().leak();
-    // Last, so that a peer with a choice takes what ring verifies.
+    // Listed last, so that peers prefer schemes that ring verifies.
     let scheme = (SignatureScheme::ECDSA_NISTP521_SHA512, &WITH_SHA512[..]);
     known.mapping = [known.mapping, &[scheme][..]].concat().leak();
     Arc::new(provider)
 });
 
-/// A curve, a signature algorithm, and the hash of that.
+/// A curve, a signature algorithm and its hash.
 #[derive(Debug)]
 struct Ecdsa(AlgorithmIdentifier, AlgorithmIdentifier, &'static digest::Algorithm);
 
@@ -96,7 +96,7 @@ impl SignatureVerificationAlgorithm for Ecdsa {
     }
 }
 
-/// RSA-PSS with a hash of SHA-2, and a mask by the same hash. Source: RFC 4055 section 3.1.
+/// RSA-PSS with a SHA-2 hash, which MGF1 also uses. Source: RFC 4055 section 3.1.
 struct RsaPss {
     hash: &'static digest::Algorithm,
     salt_bytes: usize,
@@ -143,15 +143,15 @@ impl RsaPss {
     }
 }
 
-/// Whether `signed`, a certificate, a revocation list or a request, is signed by `key`, a
-/// SubjectPublicKeyInfo.
+/// Whether `signed` (a certificate, CRL or CSR) is signed by `key`, a SubjectPublicKeyInfo.
 #[must_use]
 pub fn is_signed_by(signed: &[u8], key: &[u8]) -> bool {
     let Some((message, algorithm, signature)) = signed_parts(signed) else { return false };
     is_signature(message, algorithm, signature, key)
 }
 
-/// As [`is_signed_by`], for the parts of something signed. `algorithm`: the content of its AlgorithmIdentifier.
+/// Like [`is_signed_by`], for a detached signature. `algorithm` is the content of its
+/// AlgorithmIdentifier.
 #[must_use]
 pub fn is_signature(message: &[u8], algorithm: &[u8], signature: &[u8], key: &[u8]) -> bool {
     let mut known = named(algorithm).peekable();
@@ -166,7 +166,7 @@ fn named(algorithm: &[u8]) -> impl Iterator<Item = Algorithm> {
     all.filter(move |known| known.signature_alg_id().as_ref() == algorithm)
 }
 
-/// The name of the algorithm that has signed `signed`, if [`is_signed_by`] refuses that algorithm.
+/// The name of the signature algorithm of `signed`, if [`is_signed_by`] rejects it.
 #[must_use]
 pub fn unknown_algorithm(signed: &[u8]) -> Option<String> {
     let (_, algorithm, _) = signed_parts(signed)?;
@@ -181,7 +181,7 @@ pub(crate) fn algorithm_name(algorithm: &[u8]) -> String {
         "1.2.840.113549.1.1.4" => "MD5",
         "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" | "1.3.14.3.2.29" => "SHA-1",
         "1.2.840.113549.1.1.14" | "1.2.840.10045.4.3.1" => "SHA-224",
-        "1.2.840.113549.1.1.10" => "RSA-PSS with unusual parameters",
+        "1.2.840.113549.1.1.10" => "RSA-PSS with unsupported parameters",
         "1.2.840.10040.4.3" | "2.16.840.1.101.3.4.3.2" => "DSA",
         "1.3.101.113" => "Ed448",
         other => return format!("the algorithm {other:.80}"),
@@ -189,10 +189,10 @@ pub(crate) fn algorithm_name(algorithm: &[u8]) -> String {
     name.to_owned()
 }
 
-/// Verifies what the other side has signed to prove that it has the key of its certificate.
+/// Verifies the handshake signature that proves possession of the peer's private key.
 ///
 /// # Errors
-/// It has not, or signs in a way that was not offered.
+/// The signature is invalid, or uses a scheme that was not offered.
 pub fn verify_handshake(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -210,7 +210,7 @@ pub fn verify_handshake(
     if let Some(kind) = facts.unverifiable_key() {
         return Err(Fault::Key(kind).into());
     }
-    // What webpki can read, it has judged.
+    // webpki's result is final for certificates that it can parse.
     if ParsedCertificate::try_from(certificate).is_ok() {
         return verdict;
     }
@@ -223,22 +223,22 @@ pub fn verify_handshake(
     let Some((_, algorithms)) = schemes.find(|(scheme, _)| *scheme == signed.scheme) else {
         return Err(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme.into());
     };
-    // Up to TLS 1.2 the scheme leaves the curve open: the first algorithm of the key's kind decides.
+    // Up to TLS 1.2 the scheme has no curve: use the first algorithm that fits the key type.
     match algorithms.iter().find_map(|known| verify(*known, &key, message, signed.signature())) {
         Some(true) => Ok(HandshakeSignatureValid::assertion()),
         _ => Err(CertificateError::BadSignature.into()),
     }
 }
 
-/// `None`: the key is of another kind.
+/// Returns `None` if the key type does not match the algorithm.
 fn verify(algorithm: Algorithm, key: &[u8], message: &[u8], signature: &[u8]) -> Option<bool> {
     let (kind, key) = key_parts(key)?;
     let is_of_kind = algorithm.public_key_alg_id().as_ref() == kind;
     is_of_kind.then(|| algorithm.verify_signature(key, message, signature).is_ok())
 }
 
-/// The methods of a rustls verifier that check a handshake's signature. `$refused` is told a
-/// certificate whose signature is wrong.
+/// Implements the handshake signature methods of a rustls verifier. `$refused` is called with the
+/// certificate if its signature is invalid.
 #[macro_export]
 macro_rules! verify_signatures {
     () => {

@@ -1,7 +1,7 @@
-//! Whether a chain is accepted.
+//! Trust stores and certificate chain verification.
 //!
-//! webpki judges first. It reads less than OpenSSL does: no X.509 version 1, no critical
-//! certificatePolicies, and RSA-PSS with one salt only. Such chains get a second look in [`crate::path`].
+//! webpki verifies first. Unlike OpenSSL, it supports neither X.509 version 1 nor critical
+//! certificatePolicies, and only one RSA-PSS salt length. Such chains fall back to [`crate::path`].
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -20,21 +20,21 @@ use crate::name::printable_der;
 use crate::path::Paths;
 use crate::signature::{PROVIDER, provider};
 
-/// Whom a file of certificates trusts. The default trusts nobody.
+/// A trust store built from a certificate file. The default is empty.
 #[derive(Debug, Default)]
 pub struct Trust {
     /// `None`: there is no anchor.
     webpki: Option<(Arc<RootCertStore>, Arc<dyn ClientCertVerifier>)>,
     authorities: Vec<Facts>,
-    /// Their names as text in lower case, to explain a refusal.
+    /// The CA names in lower case, used to explain a rejection.
     spellings: HashSet<String>,
-    /// Certificates that are their own issuers: each is trusted as it stands.
+    /// Self-issued certificates, each trusted by exact match.
     themselves: HashSet<CertificateDer<'static>>,
-    /// Some of the listed certificates vouch for nobody else.
+    /// Some of the listed certificates are not CAs.
     has_devices: bool,
-    /// A client may show a certificate with CA:TRUE, as `openssl req -x509` makes it.
+    /// Accept client certificates with CA:TRUE, as `openssl req -x509` creates them.
     takes_authorities: bool,
-    /// The common name is the host of a server whose certificate names no other.
+    /// Fall back to the common name if a server certificate has no other hostname.
     takes_common_name: bool,
 }
 
@@ -45,10 +45,10 @@ pub fn is_anchor(certificate: &CertificateDer<'_>) -> bool {
 }
 
 impl Trust {
-    /// Trusts what these CAs have issued, and no CA's own certificate: within a cluster, and for public CAs.
+    /// Trusts certificates issued by these CAs, but no CA as a leaf. For peers and public CAs.
     ///
     /// # Errors
-    /// One is no [anchor](is_anchor).
+    /// A certificate is not a valid [anchor](is_anchor).
     pub fn strict(certificates: &[CertificateDer<'_>]) -> Result<Self, Fault> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates {
@@ -60,7 +60,7 @@ impl Trust {
         Ok(Self { authorities, spellings, ..Self::of_anchors(roots.roots) })
     }
 
-    /// Trusts anchors without certificates, such as Mozilla's. webpki alone decides.
+    /// Trusts anchors without certificates, such as Mozilla's. Only webpki verifies.
     #[must_use]
     pub fn of_anchors(roots: Vec<TrustAnchor<'static>>) -> Self {
         let roots = Arc::new(RootCertStore { roots });
@@ -68,8 +68,8 @@ impl Trust {
         Self { webpki: clients.build().ok().map(|clients| (roots, clients)), ..Self::default() }
     }
 
-    /// Takes the clients that Mosquitto takes, as far as that is safe. A device's certificate vouches
-    /// for the device, and for nobody else.
+    /// Accepts the same clients as Mosquitto, where that is safe. A listed device certificate is
+    /// trusted for that device only, never as an issuer.
     ///
     /// # Errors
     /// As [`Trust::strict`].
@@ -84,8 +84,8 @@ impl Trust {
         })
     }
 
-    /// Takes the servers that OpenSSL takes with a user's own CA file, as far as that is safe. A
-    /// certificate that is no [anchor](is_anchor) is left out.
+    /// Accepts the same servers as OpenSSL with a custom CA file, where that is safe. Skips
+    /// certificates that are not valid [anchors](is_anchor).
     #[must_use]
     pub fn of_servers(certificates: &[CertificateDer<'static>]) -> Self {
         let anchors: Vec<_> = certificates.iter().filter(|der| is_anchor(der)).cloned().collect();
@@ -93,8 +93,8 @@ impl Trust {
         Self { themselves: self_issued(certificates), takes_common_name: true, ..strict }
     }
 
-    /// The names by which a client can choose its certificate. A device that is its own issuer would
-    /// find itself among none, so there are none if such a one is listed.
+    /// The CA name hints from which a client selects its certificate. Empty if a self-issued device
+    /// certificate is listed, since it would match no hint.
     #[must_use]
     pub fn hints(&self) -> &[DistinguishedName] {
         match &self.webpki {
@@ -103,10 +103,10 @@ impl Trust {
         }
     }
 
-    /// Verifies a certificate with the intermediates that were `sent`. Revocation is the caller's.
+    /// Verifies a certificate with the `sent` intermediates. The caller checks revocation.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// The certificate is rejected.
     pub fn verify(
         &self,
         certificate: &CertificateDer<'_>,
@@ -127,10 +127,10 @@ impl Trust {
         if is_final { Err(fault) } else { self.by_path(certificate, sent, purpose, now) }
     }
 
-    /// As [`Trust::verify`], for a server with this name.
+    /// Like [`Trust::verify`], for a server with this hostname.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// The certificate is rejected.
     pub fn verify_host(
         &self,
         certificate: &CertificateDer<'_>,
@@ -144,7 +144,7 @@ impl Trust {
             return Ok(());
         }
         check_host(certificate, host, self.takes_common_name)?;
-        // webpki has not seen this name, so it has not held it against name constraints.
+        // webpki ignores the common name, so it has not applied name constraints to it.
         self.by_path(certificate, sent, Purpose::Server, now)
     }
 

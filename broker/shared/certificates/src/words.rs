@@ -1,4 +1,4 @@
-//! Errors of TLS in words. rustls writes most of them as Rust's debug text.
+//! Readable messages for TLS errors, most of which rustls prints as `Debug` output.
 
 use std::error::Error;
 use std::fmt::Debug;
@@ -8,11 +8,11 @@ use rustls::AlertDescription;
 
 use crate::fault::Fault;
 
-/// The error of TLS among the causes of another.
+/// Finds the TLS error in an error's source chain.
 #[must_use]
 pub fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     error.downcast_ref().or_else(|| {
-        // The source of an I/O error is that of the error which it holds.
+        // `io::Error::source` skips the wrapped error itself.
         match error.downcast_ref::<io::Error>() {
             Some(error) => tls_error(error.get_ref()?),
             None => tls_error(error.source()?),
@@ -20,7 +20,7 @@ pub fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Err
     })
 }
 
-/// What went wrong and what to do, if TLS is among the causes of an error.
+/// Describes the TLS error in an error's source chain, with a remedy.
 #[must_use]
 pub fn in_words(error: &(dyn Error + 'static)) -> Option<String> {
     use rustls::Error as E;
@@ -28,18 +28,20 @@ pub fn in_words(error: &(dyn Error + 'static)) -> Option<String> {
         E::InvalidCertificate(error) => format!("the certificate {}", Fault::from(error)),
         E::AlertReceived(alert) => of_alert(*alert),
         E::InvalidMessage(_) => {
-            "what came is no TLS: check the port, and whether the other side has TLS".to_owned()
+            "the peer did not use TLS: check the port, and that the peer has TLS enabled".to_owned()
         }
-        E::PeerIncompatible(why) => format!("both sides have no TLS in common: {}", spelled(why)),
+        E::PeerIncompatible(why) => {
+            format!("the peer's TLS settings are incompatible: {}", spelled(why))
+        }
         E::PeerMisbehaved(why) => {
-            format!("the other side breaks the rules of TLS: {}", spelled(why))
+            format!("the peer violated the TLS protocol: {}", spelled(why))
         }
         E::General(text) => format!("TLS failed: {text}"),
         other => format!("TLS failed: {}", spelled(other)),
     })
 }
 
-/// The same error, with its cause in words if that is one of TLS.
+/// Replaces the message of an I/O error with a readable one if TLS caused it.
 #[must_use]
 pub fn explained(error: io::Error) -> io::Error {
     match in_words(&error) {
@@ -51,20 +53,20 @@ pub fn explained(error: io::Error) -> io::Error {
 fn of_alert(alert: AlertDescription) -> String {
     use AlertDescription as A;
     let advice = match alert {
-        A::CertificateRequired => ": it wants a certificate of this side",
+        A::CertificateRequired => ": it requires a client certificate",
         A::UnknownCA
         | A::BadCertificate
         | A::UnsupportedCertificate
         | A::CertificateRevoked
         | A::CertificateExpired
-        | A::CertificateUnknown => ": it refuses the certificate of this side",
+        | A::CertificateUnknown => ": it rejected the certificate presented to it",
         A::HandshakeFailure | A::ProtocolVersion | A::InsufficientSecurity => {
-            ": it wants a certificate of this side, or lacks TLS 1.2 with ECDHE and AES-GCM or \
-             ChaCha20-Poly1305"
+            ": it requires a client certificate, or does not support TLS 1.2 with ECDHE and \
+             AES-GCM or ChaCha20-Poly1305"
         }
         _ => "",
     };
-    format!("the other side ended TLS with the alert {}{advice}", alert_in_words(alert))
+    format!("the peer sent the TLS alert {}{advice}", alert_in_words(alert))
 }
 
 /// The name of an alert, in quotes.

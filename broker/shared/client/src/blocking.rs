@@ -1,10 +1,10 @@
-//! A connection over a blocking stream.
+//! An MQTT connection over a blocking stream.
 
 use std::io::{self, ErrorKind, Read, Write};
 
 use crate::{Accepted, Error, Frame, Input, Options, ProtocolVersion};
 
-/// The room for one read, in bytes.
+/// The size of the read buffer.
 const READ_BYTES: usize = 16 << 10;
 
 /// A blocking stream with its unhandled input and its unwritten output.
@@ -40,8 +40,8 @@ impl<S: Read + Write> BlockingConnection<S> {
         self.receive()?.connack()
     }
 
-    /// Returns the next packet. It writes the output only before it waits, so the answers to the
-    /// packets of one read leave together.
+    /// Returns the next packet. Flushes only before blocking, so that the responses to the packets
+    /// of one read are sent together.
     ///
     /// # Errors
     /// The connection ended or timed out, or its bytes are not MQTT.
@@ -52,8 +52,8 @@ impl<S: Read + Write> BlockingConnection<S> {
         self.input.next_frame()?.ok_or(Error::Closed)
     }
 
-    /// Writes the output, and passes every whole packet to `handle`. It then writes the answers.
-    /// Returns false if the stream's read timeout passed without a packet.
+    /// Flushes, passes every complete packet to `handle`, then flushes the responses. Returns false
+    /// if the read timed out without a packet.
     ///
     /// # Errors
     /// The connection ended, its bytes are not MQTT, or `handle` failed.
@@ -80,7 +80,7 @@ impl<S: Read + Write> BlockingConnection<S> {
         Ok(self.stream.flush()?)
     }
 
-    /// Reads until a packet is whole. Returns false if a read times out.
+    /// Reads until a packet is complete. Returns false if a read times out.
     fn wait(&mut self) -> Result<bool, Error> {
         while self.input.needs_bytes() {
             self.flush()?;

@@ -1,4 +1,4 @@
-//! A connection over an asynchronous stream.
+//! An MQTT connection over an asynchronous stream.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::{Accepted, Error, Frame, Input, Options, ProtocolVersion};
 
-/// The room for one read, in bytes.
+/// The size of the read buffer.
 const READ_BYTES: usize = 256 << 10;
 
 thread_local! {
@@ -65,8 +65,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.input.next_frame()?.ok_or(Error::Closed)
     }
 
-    /// Passes every whole packet to `handle`, with the output for its answers. It reads once if no
-    /// packet is waiting. Packets are handled in the read buffer, without a copy.
+    /// Passes every complete packet to `handle`, with the output buffer for responses. Reads once
+    /// if no packet is buffered. Packets are handled in the read buffer, without copying.
     ///
     /// # Errors
     /// The connection ended, its bytes are not MQTT, or `handle` failed. Drop the connection then.
@@ -124,7 +124,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.output.clear();
         self.written = 0;
         if self.must_flush {
-            // TLS may hold bytes back until it is flushed.
+            // TLS may buffer bytes until it is flushed.
             ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
             self.must_flush = false;
         }

@@ -35,7 +35,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The error for a packet that the caller did not expect. It names the reason of a DISCONNECT.
+    /// The error for an unexpected packet. For DISCONNECT, it includes the Reason Code.
     #[must_use]
     pub const fn unexpected(packet: &Packet<'_>) -> Self {
         match packet {

@@ -1,4 +1,4 @@
-//! Rules of what a broker that stands alone has, of its listeners' pages, and of what is kept.
+//! Tests of stand-alone settings, WebSocket origins and durability rules.
 
 use crate::validate_test::{ALONE, MINIMAL};
 use crate::{Config, ConfigError, ListenerError, ParseError, RawConfig};

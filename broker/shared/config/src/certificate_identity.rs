@@ -1,22 +1,22 @@
-//! Which name in a client certificate is the user name. Pure.
+//! Settings that derive the username from a client certificate. Pure.
 
 use serde::{Deserialize, Serialize};
 
 use crate::CertificateUsername;
 
-/// Selects the user name among the names of a client certificate.
+/// Selects the client certificate field used as the username.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CertificateIdentity {
-    /// The kind of name. If the certificate has several, the first that matches `pattern` is used.
+    /// The certificate field. Of several values, the first that matches `pattern` is used.
     pub field: CertificateField,
-    /// The form of the name, with one `*` for the part that becomes the user name, such as
-    /// `spiffe://example.org/device/*`. Default: `*`, the whole name.
+    /// A pattern with one `*` that captures the username, such as `spiffe://example.org/device/*`;
+    /// default: `*`, the whole value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pattern: Option<String>,
 }
 
-/// A kind of name in a certificate.
+/// A certificate field that contains a name.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -25,7 +25,7 @@ pub enum CertificateField {
     /// A Common Name of the subject.
     #[default]
     CommonName,
-    /// The same, starting with the last, which is the most specific in Active Directory.
+    /// A Common Name, searching from the last, which is the most specific in Active Directory.
     LastCommonName,
     /// A DNS name in the Subject Alternative Name, in lower case.
     Dns,
@@ -36,12 +36,12 @@ pub enum CertificateField {
 }
 
 impl CertificateIdentity {
-    /// What to change, if it is invalid or contradicts `username`.
+    /// Returns an error message if the setting is invalid or conflicts with `username`.
     pub(crate) fn advice(&self, username: CertificateUsername) -> Option<&'static str> {
         if username == CertificateUsername::Subject {
-            return Some("the user name is also set to the whole subject; remove one of the two");
+            return Some("the username is also set to the whole subject; remove one of the two");
         }
         let is_valid = self.pattern.as_ref().is_none_or(|it| it.matches('*').count() == 1);
-        (!is_valid).then_some("put exactly one * into its pattern, where the user name is")
+        (!is_valid).then_some("the pattern must contain exactly one *, which captures the username")
     }
 }

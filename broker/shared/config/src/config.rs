@@ -1,4 +1,4 @@
-//! The configuration as the broker uses it: typed, complete, its relations checked. Pure.
+//! The validated broker configuration. Pure.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,92 +11,89 @@ use crate::{
     Redirect, Retained, Rewrite, Sessions, Source, Sys, TlsPaths,
 };
 
-/// A configuration that was checked as a whole. Made by [`Config::parse`] or from a
-/// [`crate::RawConfig`].
+/// A fully validated configuration, created by [`Config::parse`] or from a [`crate::RawConfig`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Which cluster this broker belongs to; `None`: it stands alone, a cluster of one that it
-    /// founds itself, without peers and admin port.
+    /// Cluster membership. `None` for a stand-alone broker, which bootstraps a single-node cluster
+    /// without peers or an admin port.
     pub cluster: Option<Cluster>,
-    /// Where a broker that stands alone serves `/metrics`, `/healthz` and `/readyz`, over plain
-    /// HTTP; `None`: nowhere.
+    /// A stand-alone broker's plain HTTP address for `/metrics`, `/healthz` and `/readyz`.
     pub metrics: Option<SocketAddr>,
-    /// Where the policy comes from, but for listeners with one of their own; `None` in a cluster,
-    /// whose operator gives it.
+    /// Access policy files, unless a listener overrides them. `None` in a cluster, where the
+    /// operator supplies the policy.
     pub policy: Option<PolicyPaths>,
-    /// Folder for identity, Raft log and state.
+    /// Directory for the node identity, Raft log and state.
     pub data_dir: PathBuf,
     /// Worker threads; `None`: one per core.
     pub workers: Option<u16>,
-    /// File that the number of the process is written to.
+    /// The PID file.
     pub pid_file: Option<PathBuf>,
-    /// User that the broker becomes, where the superuser starts it; `None`: it stays who starts it.
+    /// The user to switch to when started as root; `None` keeps the current user.
     pub user: Option<String>,
-    /// When an acknowledgement of QoS 1 and 2 may leave.
+    /// When QoS 1 and 2 messages are acknowledged.
     pub durability: Durability,
-    /// The same for the topics that a filter matches; the first that matches decides.
+    /// Per-topic durability overrides; the first match applies.
     pub durability_rules: Vec<DurabilityRule>,
-    /// What a broker without a quorum still serves.
+    /// The broker's behaviour without a quorum.
     pub partition_policy: PartitionPolicy,
-    /// Certificate, key and trust anchors of MQTT listeners that have no files of their own; `None`:
-    /// no such listener has TLS.
+    /// The default TLS files for listeners; `None` if no listener needs them.
     pub tls: Option<TlsPaths>,
-    /// The commands that clients may publish below `$CONTROL`; `None`: none.
+    /// The `$CONTROL` APIs, if enabled.
     pub control: Option<crate::Control>,
-    /// The endpoint at which devices get their certificates; `None`: there is none.
+    /// The certificate enrolment endpoint, if enabled.
     pub enrolment: Option<crate::Enrolment>,
-    /// The console's port, and its logins.
+    /// The console's port and login settings.
     pub console: crate::Console,
-    /// Where clients connect; at least one, names unique.
+    /// Client listeners: at least one, with unique names.
     pub listeners: Vec<Listener>,
-    /// Sources of identity, asked in this order after the broker's own users.
+    /// Identity providers, queried in order after the built-in users.
     pub authentication: Vec<Source>,
-    /// The rules, sinks, bridges and schemas of a broker that stands alone.
+    /// A stand-alone broker's rules, sinks, bridges and schemas.
     pub integrations: crate::Integrations,
-    /// Limits of a packet and of a Network Connection.
+    /// Packet and connection limits.
     pub mqtt: Mqtt,
-    /// Limits of a Session.
+    /// Session limits.
     pub sessions: Sessions,
-    /// Limits of the store of retained messages.
+    /// Retained message limits.
     pub retained: Retained,
-    /// Limits of the whole process.
+    /// Process-wide limits.
     pub limits: Limits,
-    /// What the broker says of itself under `$SYS`.
+    /// Broker statistics under `$SYS`.
     pub sys: Sys,
-    /// Other topics in place of those that clients name; the first that is for one decides.
+    /// Topic rewrites; the first match applies.
     pub rewrites: Vec<Rewrite>,
-    /// Subscriptions that every client is given.
+    /// Subscriptions added to every client.
     pub auto_subscriptions: Vec<AutoSubscription>,
-    /// What is held for `$delayed` topics.
+    /// Limits for `$delayed` messages.
     pub delayed: Delayed,
-    /// Another server for clients that this one does not keep.
+    /// Client redirection to another server.
     pub redirect: Redirect,
-    /// What is logged, and how.
+    /// Logging settings.
     pub log: Log,
 }
 
 /// The cluster this broker belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
-    /// The cluster's name, as users know it.
+    /// The user-visible cluster name.
     pub name: String,
     /// Issued once by the operator: 1 to 63 ASCII letters and digits.
     pub id: String,
-    /// The cluster's feature level is not raised above this; `None`: as far as all brokers know.
+    /// Caps the feature level; `None` allows the highest that all brokers support.
     pub feature_level_max: Option<u16>,
     /// Links between brokers.
     pub peers: Peers,
     /// Address and port of the admin API.
     pub admin_listen: SocketAddr,
-    /// Whether `/metrics` needs the role viewer.
+    /// Whether `/metrics` requires the viewer role.
     pub metrics_need_viewer: bool,
-    /// PEM files of the admin API and of the links.
+    /// PEM files for the admin API and peer links.
     pub tls: ClusterTlsPaths,
 }
 
 impl Cluster {
-    /// The DNS name that every peer certificate of this cluster carries and every dialling broker
-    /// asks for: a link to a broker of another cluster fails in the handshake.
+    /// The DNS name in every peer certificate of this cluster. Connecting brokers verify it, so a
+    /// link to another cluster fails in the handshake.
     pub fn peer_server_name(&self) -> String {
         format!("{}.peer.dunlin", self.id.to_ascii_lowercase())
     }
@@ -107,32 +104,32 @@ impl Cluster {
 pub struct Peers {
     /// Address and port for links from other brokers.
     pub listen: SocketAddr,
-    /// How the other brokers are found.
+    /// Peer discovery settings.
     pub discovery: Discovery,
 }
 
-/// PEM files that only a member of a cluster has.
+/// PEM files used only by cluster members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterTlsPaths {
-    /// Trust anchor of the admin API's callers.
+    /// CA certificate for admin API clients.
     pub admin_ca: PathBuf,
-    /// Patterns of the files of links between brokers.
+    /// Path templates of the PEM files for peer links.
     pub peer: PeerTlsPaths,
 }
 
-/// PEM files of the links between brokers; the paths may hold [`ORDINAL_PLACEHOLDER`].
+/// PEM files for peer links; the paths may contain [`ORDINAL_PLACEHOLDER`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTlsPaths {
     /// Certificate chain.
     pub certificate: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
-    /// Trust anchor of other brokers' certificates.
+    /// CA certificate for verifying peers.
     pub ca: PathBuf,
 }
 
 impl PeerTlsPaths {
-    /// The files of the broker called `broker_name`, with its ordinal put in.
+    /// Returns the paths with the ordinal of `broker_name` substituted.
     ///
     /// `None` when a path needs an ordinal and the name does not end in `-` and a number.
     pub fn for_broker(&self, broker_name: &str) -> Option<Self> {
@@ -152,32 +149,33 @@ impl PeerTlsPaths {
     }
 }
 
-/// When an acknowledgement of QoS 1 and 2 may leave, where a session that outlives its connection
-/// is to get the message. The same on every broker of a cluster.
+/// When a QoS 1 or 2 message for a persistent session is acknowledged. Must be the same on all
+/// brokers of a cluster.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
-    /// Most replicas have it on disk.
+    /// Once it is on disk on a majority of voters.
     #[default]
     Quorum,
-    /// This broker has it on disk: what a broker that stands alone does, as it is its own majority.
-    /// In a cluster it is as good as `Quorum`.
+    /// Once it is on this broker's disk, as on a stand-alone broker. In a cluster, equivalent to
+    /// `quorum`.
     Local,
-    /// It is in memory: sessions go with their broker. Retained messages are kept all the same.
+    /// Once it is in memory. Sessions are lost with their broker; retained messages are still
+    /// persisted.
     Memory,
 }
 
-/// What a broker that is cut off from the quorum does.
+/// A broker's behaviour when partitioned from the quorum.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum PartitionPolicy {
-    /// Disconnects its clients and takes none.
+    /// Disconnects all clients and rejects new ones.
     #[default]
     Fence,
-    /// Serves what needs no quorum: QoS 0 and sessions that end with their connection.
+    /// Continues to serve QoS 0 and non-persistent sessions, which need no quorum.
     Serve,
 }

@@ -1,4 +1,4 @@
-//! `[console]`: where a broker serves the console, and under which names. Pure.
+//! `[console]`: the console's listen address and host names. Pure.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,33 +9,33 @@ use crate::path::{KeyPath, Step};
 use crate::raw::is_default;
 use crate::validate::well_formed;
 
-/// Endings of names that nobody can register, so no foreign page has one.
+/// Domain suffixes that cannot be registered, so no third-party site can use them.
 const PRIVATE_DOMAINS: [&str; 5] = [".localhost", ".local", ".internal", ".home.arpa", ".svc"];
 
-/// `[console]`. The admin port of a cluster serves the page also without this table.
+/// `[console]`. A cluster's admin port serves the console even without this table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Console {
-    /// Address and port of the console and its admin API; port 0 takes a free one, which is then
-    /// logged. Absent: the console has no port of its own.
+    /// Listen address of the console and its admin API; port 0 selects a free port and logs it. If
+    /// unset, there is no dedicated port.
     #[serde(skip_serializing_if = "is_default")]
     pub listen: Option<SocketAddr>,
-    /// Whether that port speaks HTTPS, with the certificate of `[tls]`.
+    /// Whether to serve HTTPS, with the `[tls]` certificate.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: bool,
-    /// Must be `true` for plain HTTP on an address that other machines reach, as behind an ingress.
+    /// Must be `true` for plain HTTP on a non-loopback address, such as behind an ingress.
     #[serde(skip_serializing_if = "is_default")]
     pub acknowledge_plaintext: bool,
-    /// The URL that people open, with its sub-path: `https://example.com/mqtt/`. Links and OIDC use it.
+    /// The public URL for links and OIDC, including any sub-path: `https://example.com/mqtt/`.
     #[serde(skip_serializing_if = "is_default")]
     pub external_url: Option<String>,
-    /// Further host names under which the port is reached, without ports.
+    /// Additional accepted host names, without ports.
     #[serde(skip_serializing_if = "is_default")]
     pub hosts: Vec<String>,
-    /// Whether the admin API refuses edits of users, groups and roles.
+    /// Whether the admin API rejects changes to users, groups and roles.
     #[serde(skip_serializing_if = "is_default")]
     pub read_only: bool,
-    /// Login at an OpenID Connect provider.
+    /// OpenID Connect login.
     #[serde(skip_serializing_if = "is_default")]
     pub oidc: Option<crate::ConsoleOidc>,
 }
@@ -47,11 +47,10 @@ impl Console {
         self.external_url.as_ref().map(|url| format!("{}/", url.trim_end_matches('/')))
     }
 
-    /// Whether the port answers a request with this `Host` header.
+    /// Whether requests with this `Host` header are accepted.
     ///
-    /// A foreign page can point its own name at this machine (DNS rebinding), so public names must be
-    /// configured. TLS refuses such a page by itself. A port that is open to the network and names no
-    /// host takes all, because its ingress is unknown.
+    /// Public names must be configured, to prevent DNS rebinding; TLS prevents it by itself. A
+    /// non-loopback port without configured hosts accepts all, because its ingress is unknown.
     #[must_use]
     pub fn serves_host(&self, header: &str) -> bool {
         let external = self.external_url.as_deref().and_then(authority).and_then(host_of);
@@ -70,23 +69,23 @@ impl Console {
         self.listen.is_some_and(|listen| listen.ip().to_canonical().is_loopback())
     }
 
-    /// Checks the keys of this table.
+    /// Validates this table.
     ///
     /// # Errors
-    /// The key to change.
+    /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if let Some(listen) = self.listen {
             let is_safe = self.tls || self.acknowledge_plaintext || self.is_on_loopback();
-            let advice = "other machines reach it, and logins would cross the network as plain \
-                          text; set console.tls or console.acknowledge_plaintext to true, or use \
-                          127.0.0.1";
+            let advice = "this is not a loopback address, so logins would cross the network as \
+                plain text; set console.tls or console.acknowledge_plaintext to true, or use \
+                127.0.0.1";
             well_formed(is_safe, "console.listen", &listen.to_string(), advice)?;
         }
         if let Some(url) = &self.external_url {
             let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]%".contains(c);
             let holds = url.chars().all(is_plain) && authority(url).and_then(host_of).is_some();
-            let advice = "write an http:// or https:// URL without credentials, query and \
-                          fragment, as https://example.com/mqtt/";
+            let advice = "must be an http:// or https:// URL without credentials, query or \
+                fragment, such as https://example.com/mqtt/";
             well_formed(holds, "console.external_url", url, advice)?;
         }
         if let Some(oidc) = &self.oidc {
@@ -94,7 +93,7 @@ impl Console {
         }
         for (index, host) in self.hosts.iter().enumerate() {
             let path = KeyPath::from("console.hosts").join(Step::Index(index));
-            let advice = "write a host name without scheme and port, as mqtt.example.com";
+            let advice = "must be a host name without scheme or port, such as mqtt.example.com";
             well_formed(host_of(host) == Some(host), path, host, advice)?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `[console.oidc]`: people log in to the console at an OpenID Connect provider. Pure.
+//! `[console.oidc]`: OpenID Connect login for the console. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,82 +6,90 @@ use crate::raw::is_default;
 use crate::remote::{RemoteTls, Secret};
 use crate::table::{Mistake, Table};
 
-/// `[console.oidc]`. It needs `console.external_url`, and the provider must allow that URL with
-/// `/v1/oidc/callback` behind it as a redirect URI.
+/// `[console.oidc]`. Requires `console.external_url`. Register that URL followed by
+/// `/v1/oidc/callback` as a redirect URI with the provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConsoleOidc {
-    /// The provider's URL. The broker finds the rest by discovery. Required.
+    /// The issuer URL, used for OIDC discovery. Required.
     pub issuer: String,
-    /// The console's name at the provider. Required.
+    /// The OAuth client ID. Required.
     pub client_id: String,
-    /// The console's secret at the provider; absent for a public client.
+    /// The OAuth client secret; omit for a public client.
     pub client_secret: Option<Secret>,
-    /// The scopes that are asked for beside `openid`; absent: `profile` and `email`.
+    /// Scopes requested in addition to `openid`; default: `profile` and `email`.
     pub scopes: Option<Vec<String>>,
-    /// The claim of the ID token that names a person in the audit trail; absent: `sub`. Dots lead into
-    /// nested objects.
+    /// The ID token claim that identifies the user in the audit trail; default: `sub`. Use dots for
+    /// nested claims.
     pub username_claim: Option<String>,
-    /// The claim of the ID token with the groups; absent: `groups`. Dots lead into nested objects.
+    /// The ID token's groups claim; default: `groups`. Use dots for nested claims.
     pub groups_claim: Option<String>,
-    /// The groups of each role. A person gets the highest role that fits, and is refused without one.
+    /// Groups by role. Users get their highest matching role, and are rejected without one.
     pub roles: OidcRoles,
-    /// The individual users of each role, by the value of `username_claim`. An email address counts
-    /// only if the provider has verified it.
+    /// Individual users by role, matched against `username_claim`. An email address must be
+    /// verified by the provider.
     #[serde(skip_serializing_if = "is_default")]
     pub users: OidcRoles,
-    /// TLS towards the provider.
+    /// TLS settings for the provider.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
 
-/// Group names or user names, by role.
+/// Group names or usernames, by role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct OidcRoles {
-    /// The names of the viewers.
+    /// Names with the viewer role.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub viewer: Vec<String>,
-    /// The names of the operators.
+    /// Names with the operator role.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub operator: Vec<String>,
-    /// The names of the administrators.
+    /// Names with the administrator role.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub administrator: Vec<String>,
 }
 
 impl OidcRoles {
-    /// The names of all three roles.
+    /// Returns the names listed under any role.
     pub fn names(&self) -> impl Iterator<Item = &String> {
         self.viewer.iter().chain(&self.operator).chain(&self.administrator)
     }
 }
 
 impl ConsoleOidc {
-    /// Checks the table. `has_external_url` says whether `console.external_url` is set.
+    /// Validates the table. `has_external_url` is whether `console.external_url` is set.
     ///
     /// # Errors
-    /// The key to change, from the top of the file on.
+    /// Returns the full path of the first invalid key.
     pub fn validate(&self, has_external_url: bool) -> Result<(), Mistake> {
         let console = Table::default().inner("console");
-        let advice = "give the console's URL, to which the provider sends people back";
+        let advice = "specify the console's URL, to which the provider redirects after login";
         console.need(has_external_url, "external_url", advice)?;
         let table = console.inner("oidc");
         table.url("issuer", Some(&self.issuer), &self.tls)?;
-        let advice = "give the console's name at the provider";
+        let advice = "specify the console's OAuth client ID";
         table.need(!self.client_id.is_empty(), "client_id", advice)?;
-        let advice = "give a secret that is not empty, or remove it";
+        let advice = "must not be empty; omit it for a public client";
         table.need(self.client_secret != Some("".into()), "client_secret", advice)?;
         let is_scope = |it: &String| !it.is_empty() && it.bytes().all(|b| b.is_ascii_graphic());
-        let advice = "give each scope as an item of its own, without spaces";
+        let advice = "list each scope as a separate item, without spaces";
         table.need(self.scopes.iter().flatten().all(is_scope), "scopes", advice)?;
-        table.need(self.username_claim.as_deref() != Some(""), "username_claim", "name a claim")?;
-        table.need(self.groups_claim.as_deref() != Some(""), "groups_claim", "name a claim")?;
+        table.need(
+            self.username_claim.as_deref() != Some(""),
+            "username_claim",
+            "must not be empty",
+        )?;
+        table.need(
+            self.groups_claim.as_deref() != Some(""),
+            "groups_claim",
+            "must not be empty",
+        )?;
         for (key, roles) in [("roles", &self.roles), ("users", &self.users)] {
             table.need(roles.names().all(|name| !name.is_empty()), key, "remove the empty name")?;
         }
         let has_any = self.roles.names().chain(self.users.names()).next().is_some();
-        let advice = "name the groups of viewer, operator or administrator, or set users";
+        let advice = "list groups for viewer, operator or administrator, or set users";
         table.need(has_any, "roles", advice)?;
         table.tls(&self.tls)
     }

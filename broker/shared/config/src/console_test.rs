@@ -1,4 +1,4 @@
-//! The rules of `[console]`.
+//! Tests of `[console]` validation.
 
 use crate::validate_test::{ALONE, MINIMAL};
 use crate::{Config, Console, ParseError, RawConfig};

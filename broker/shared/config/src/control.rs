@@ -1,4 +1,4 @@
-//! `[control]`: the commands that clients may publish below `$CONTROL`. Pure.
+//! `[control]`: settings of the `$CONTROL` APIs. Pure.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::RawConfig;
 
-/// `[control]`. A broker without the table refuses every PUBLISH below `$CONTROL`.
+/// `[control]`. Without this table, the broker rejects every PUBLISH under `$CONTROL`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Control {
@@ -14,13 +14,13 @@ pub struct Control {
     pub dynamic_security: bool,
     /// Whether `$CONTROL/broker/v1` is served.
     pub broker: bool,
-    /// Whether a command disconnects the clients whose rights it changes, as Mosquitto does.
-    /// Otherwise they get their new rights in place.
+    /// Whether a command disconnects clients whose permissions it changes, like Mosquitto.
+    /// Otherwise the change applies to the live connection.
     pub kick: bool,
     /// A dynamic-security file whose clients, groups and roles a cluster imports once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_document: Option<PathBuf>,
-    /// Holds the password of `admin`, for a stand-alone broker that creates its missing document.
+    /// File with the `admin` password, used when a stand-alone broker creates `policy.document`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_init_file: Option<PathBuf>,
 }
@@ -37,24 +37,24 @@ impl Default for Control {
     }
 }
 
-/// `[control]` does not fit the rest of the file.
+/// A conflict between `[control]` and the rest of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
     /// A stand-alone broker has no file to store changes in.
     #[error(
-        "control.dynamic_security needs a file for its changes: set policy.document, or write \
+        "control.dynamic_security needs a file to store changes: set policy.document, or set \
          dynamic_security = false"
     )]
     NoDocument,
-    /// A stand-alone broker has a key of clusters.
-    #[error("control.initial_document is for clusters: name the file in policy.document")]
+    /// A cluster-only key is set on a stand-alone broker.
+    #[error("control.initial_document is for clusters: use policy.document")]
     InitialDocumentAlone,
-    /// A cluster has a key of stand-alone brokers.
+    /// A key for stand-alone brokers is set in a cluster.
     #[error("control.password_init_file is for stand-alone brokers: use control.initial_document")]
     PasswordFileInCluster,
 }
 
-/// The checked table; `None` if it serves nothing.
+/// Validates the table. Returns `None` if no API is enabled.
 pub(crate) fn control(raw: &RawConfig) -> Result<Option<Control>, ControlError> {
     let Some(control) = &raw.control else { return Ok(None) };
     let own = raw.listeners.iter().filter_map(|listener| listener.policy.as_ref());

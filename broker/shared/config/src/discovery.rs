@@ -1,15 +1,15 @@
-//! How brokers of a cluster find each other, checked. Pure.
+//! Validated peer discovery settings. Pure.
 
 use std::path::PathBuf;
 
 use crate::{SrvPeers, StaticPeer};
 
-/// How the other brokers are found.
+/// Peer discovery settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Discovery {
-    /// Every broker by name; a broker ignores its own entry.
+    /// A fixed list of brokers; each ignores its own entry.
     Static(Vec<StaticPeer>),
-    /// The A and AAAA records of `host`, resolved again until every one is linked.
+    /// The A and AAAA records of `host`, re-resolved until all peers are connected.
     Dns {
         /// Name that resolves to every broker.
         host: String,
@@ -20,11 +20,11 @@ pub enum Discovery {
     Srv(SrvPeers),
     /// The EndpointSlices of a Service.
     Kubernetes(KubernetesPeers),
-    /// What the brokers register in etcd.
+    /// Brokers register themselves in etcd.
     Etcd(EtcdPeers),
 }
 
-/// A Service whose endpoints the brokers are; `None`: as the Pod has it.
+/// Discovery through a Service's endpoints. Unset fields use the in-cluster defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KubernetesPeers {
     /// Name of the Service, a DNS label.
@@ -35,35 +35,35 @@ pub struct KubernetesPeers {
     pub namespace: Option<String>,
     /// The API server.
     pub server: Option<Server>,
-    /// File with the token.
+    /// The bearer token file.
     pub token_file: Option<PathBuf>,
     /// Trust anchors of the API server.
     pub ca_file: Option<PathBuf>,
 }
 
-/// etcd, and what this broker says there.
+/// Settings for discovery through etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdPeers {
-    /// Its members; at least one.
+    /// The etcd endpoints; at least one.
     pub endpoints: Vec<Server>,
-    /// What the keys begin with; ends with a slash.
+    /// The key prefix, with a trailing slash.
     pub prefix: String,
-    /// `host:port`; `{name}` stands for the broker's name.
+    /// The advertised `host:port`; `{name}` expands to the broker's name.
     pub advertise: String,
-    /// Seconds that an entry outlives its broker.
+    /// The TTL of a broker's registration, in seconds.
     pub lease_seconds: u32,
-    /// Trust anchors; there where an endpoint has TLS.
+    /// CA certificates; set if any endpoint uses TLS.
     pub ca_file: Option<PathBuf>,
-    /// Certificate and key that are shown.
+    /// The client certificate and key.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// User, and the file with the password.
+    /// The username and password file.
     pub login: Option<(String, PathBuf)>,
 }
 
-/// A server that is asked over HTTP.
+/// The address of an HTTP server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Whether it has TLS.
+    /// Whether to use TLS.
     pub is_tls: bool,
     /// Name or address.
     pub host: String,

@@ -1,46 +1,46 @@
-//! What can be wrong with the file: one variant per rule, naming both values. Pure.
+//! Configuration parsing and validation errors. Pure.
 
 use std::net::SocketAddr;
 
 use crate::{DiscoveryError, EntryError, KeyPath, ListenerError, Mistake, ServerNameError, Step};
 
-/// The text could not become a [`crate::Config`].
+/// An error from parsing text into a [`crate::Config`].
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ParseError {
-    /// Not TOML, a missing key, or a value of another type.
+    /// Invalid TOML, a missing key, or a value of the wrong type.
     #[error("line {line}, column {column}: {message}")]
     Syntax {
-        /// Line, from 1.
+        /// The 1-based line number.
         line: usize,
-        /// Column, from 1.
+        /// The 1-based column.
         column: usize,
-        /// What the parser expected.
+        /// The parser's message.
         message: String,
     },
     /// A key that does not exist.
-    #[error("line {line}: there is no key {key:?} here{}", suggestion(nearest.as_deref(), valid))]
+    #[error("line {line}: unknown key {key:?}{}", suggestion(nearest.as_deref(), valid))]
     UnknownKey {
-        /// Line, from 1.
+        /// The 1-based line number.
         line: usize,
         /// The key as written.
         key: String,
-        /// The valid key most like it.
+        /// The most similar valid key.
         nearest: Option<String>,
-        /// All valid keys at that place.
+        /// All valid keys of that table.
         valid: Vec<String>,
     },
-    /// An environment variable that overrides a key holds no value of its type.
-    #[error("environment variable {variable} holds {value:?}: write {expected}")]
+    /// An environment variable override has an invalid value.
+    #[error("environment variable {variable} is {value:?}: expected {expected}")]
     Override {
         /// The variable.
         variable: &'static str,
-        /// What it holds.
+        /// The variable's value.
         value: String,
-        /// What it may hold.
+        /// A description of the valid values.
         expected: &'static str,
     },
-    /// Every key is well-formed; what they say together is not.
+    /// The file parses but fails validation.
     #[error(transparent)]
     Invalid(#[from] ConfigError),
 }
@@ -52,82 +52,83 @@ fn suggestion(nearest: Option<&str>, valid: &[String]) -> String {
     }
 }
 
-/// Values that are well-formed but do not fit, alone or together.
+/// Well-formed values that are invalid or conflict with each other.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// A source of identity, a rule, a sink or a bridge.
+    /// An invalid identity provider, rule, sink or bridge.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// Revocation lists by URL, OCSP, or the console's OpenID Connect provider.
+    /// Invalid CRL, OCSP or console OIDC settings.
     #[error(transparent)]
     RevocationChecks(#[from] Mistake),
-    /// Keys of a listener that do not fit together.
+    /// Conflicting listener settings.
     #[error("listener {name:?} {fault}")]
     Listener {
         /// The listener.
         name: String,
-        /// What is wrong with it.
+        /// The cause.
         fault: ListenerError,
     },
-    /// A text that has not the form that its key needs.
+    /// A string with an invalid format.
     #[error("{path} is {:?}: {advice}", broker_redact::url(value))]
     Malformed {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// As written.
+        /// The configured value.
         value: String,
-        /// The change to make.
+        /// How to fix the error.
         advice: &'static str,
     },
-    /// The table `[control]`.
+    /// Invalid `[control]` settings.
     #[error(transparent)]
     Control(#[from] crate::ControlError),
-    /// How brokers find each other.
+    /// Invalid peer discovery settings.
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),
-    /// A name that a certificate is shown for.
+    /// An invalid SNI server name.
     #[error(transparent)]
     ServerName(#[from] ServerNameError),
-    /// Some of what a member of a cluster needs, and not all.
+    /// Incomplete cluster settings.
     #[error(
-        "{given} is given and {missing} is not: a member of a cluster has [cluster], [peers], \
-         [admin] and their files in [tls], a broker that stands alone has none of them"
+        "{given} is set but {missing} is not: a cluster member requires [cluster], [peers], \
+         [admin] and their files in [tls]; a stand-alone broker must have none of them"
     )]
     HalfACluster {
-        /// What is given.
+        /// The key that is set.
         given: &'static str,
-        /// What is missing.
+        /// The missing key.
         missing: &'static str,
     },
-    /// A member of a cluster has its admin API for that.
+    /// `[metrics]` is set in a cluster, where the admin API serves metrics.
     #[error(
-        "[metrics] is for a broker that stands alone: in a cluster admin.listen serves /metrics, \
-         /healthz and /readyz, remove the section"
+        "[metrics] is for stand-alone brokers: remove it; in a cluster admin.listen serves \
+         /metrics, /healthz and /readyz"
     )]
     MetricsInCluster,
-    /// Numbers readable for other machines, and nobody has said that they may be.
+    /// Metrics are exposed to the network without `acknowledge_plaintext`.
     #[error(
-        "metrics.address is {address}, which other machines reach, readable by all of them: set \
-         metrics.acknowledge_plaintext to true, or use an address of this machine, as 127.0.0.1"
+        "metrics.address is {address}, which exposes metrics to the network: set \
+         metrics.acknowledge_plaintext to true, or use a loopback address such as 127.0.0.1"
     )]
     MetricsInPlaintext {
-        /// As written.
+        /// The configured value.
         address: SocketAddr,
     },
-    /// The operator and a file would both give the policy.
+    /// Policy files are set in a cluster, where the operator supplies the policy.
     #[error(
-        "[policy] is for a broker that stands alone: in a cluster the operator gives it, remove the section"
+        "[policy] is for stand-alone brokers: remove it; in a cluster the operator supplies the \
+         access policy"
     )]
     PolicyInCluster,
-    /// Nobody gives the policy.
+    /// A stand-alone broker has no access policy.
     #[error(
-        "[policy] is missing: a broker that stands alone has no operator that says who may connect; \
-         add the section, empty if everybody may do everything"
+        "[policy] is missing: a stand-alone broker requires an access policy; add the section, and \
+         leave it empty to allow everything"
     )]
     NoPolicy,
-    /// Two sources of the policy.
-    #[error("{path}.document and {path}.go_auth exclude each other: keep one of the two")]
+    /// Two mutually exclusive policy formats are set.
+    #[error("{path}.document and {path}.go_auth are mutually exclusive: remove one")]
     TwoPolicies {
         /// The table.
         path: KeyPath,
@@ -135,36 +136,36 @@ pub enum ConfigError {
     /// A number outside its range.
     #[error("{path} is {value}: use a number from {min} to {max}")]
     Range {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// As written.
+        /// The configured value.
         value: u64,
-        /// Least.
+        /// The minimum.
         min: u64,
-        /// Greatest.
+        /// The maximum.
         max: u64,
     },
-    /// A string that must not be empty, or is too long.
-    #[error("{path} is empty: write {expected}")]
+    /// A required value is empty.
+    #[error("{path} is empty: specify {expected}")]
     Empty {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// What belongs there.
+        /// A description of the expected value.
         expected: &'static str,
     },
     /// No listener at all.
     #[error("listeners is empty: add at least one [[listeners]]")]
     NoListener,
-    /// More listeners than a broker serves.
-    #[error("there are {count} listeners: keep at most {max}")]
+    /// Too many listeners.
+    #[error("there are {count} listeners: the maximum is {max}")]
     TooManyListeners {
-        /// How many are written.
+        /// The configured number.
         count: usize,
-        /// How many may be.
+        /// The maximum.
         max: usize,
     },
     /// Two listeners with one name.
-    #[error("two listeners are called {name:?}: give each its own name")]
+    #[error("two listeners are named {name:?}: names must be unique")]
     DuplicateListener {
         /// The name.
         name: String,
@@ -172,131 +173,129 @@ pub enum ConfigError {
     /// Two sockets on one address and port.
     #[error("{first} and {second} both listen on {address}: change the port of one")]
     DuplicateAddress {
-        /// One of them.
+        /// The first socket's name.
         first: String,
-        /// The other.
+        /// The second socket's name.
         second: String,
         /// The address of `second`.
         address: SocketAddr,
     },
-    /// A message that may be sent would not fit.
+    /// A byte limit is below the maximum packet size.
     #[error(
         "{path} is {bytes} and mqtt.packet_bytes_max is {packet}: the former must not be smaller"
     )]
     BelowPacket {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// As written.
+        /// The configured value.
         bytes: u64,
-        /// Bytes of a packet.
+        /// The maximum packet size.
         packet: u32,
     },
-    /// A packet could not be forwarded to the other brokers.
+    /// The maximum packet size exceeds the peer frame size.
     #[error(
-        "mqtt.packet_bytes_max is {packet}: the brokers of a cluster forward packets of at most \
-         {max} bytes, set it to that or less"
+        "mqtt.packet_bytes_max is {packet}: in a cluster it must be at most {max} bytes, the limit \
+         for forwarding between brokers"
     )]
     PacketAboveFrame {
-        /// Bytes of a packet.
+        /// The maximum packet size.
         packet: u32,
-        /// The most that may be set.
+        /// The maximum.
         max: u32,
     },
-    /// More in flight than may be queued.
+    /// The in-flight limit exceeds the queue limit.
     #[error(
         "sessions.inflight_max is {inflight} and sessions.queued_messages_max is {queued}: the \
          latter must not be smaller"
     )]
     QueueBelowInflight {
-        /// Messages on their way.
+        /// The in-flight limit.
         inflight: u16,
-        /// Messages queued.
+        /// The queue limit.
         queued: u32,
     },
     /// Two static peers with one name.
-    #[error("two static peers are called {name:?}: give each its own name")]
+    #[error("two static peers are named {name:?}: names must be unique")]
     DuplicatePeer {
         /// The name.
         name: String,
     },
     /// A static peer without a port.
-    #[error("static peer {name:?} has address {address:?}: write host:port")]
+    #[error("static peer {name:?} has address {address:?}: expected host:port")]
     PeerAddress {
         /// The peer.
         name: String,
-        /// As written.
+        /// The configured value.
         address: String,
     },
-    /// Lists that nothing is checked by.
+    /// A CRL is set without a client CA.
     #[error("{path}.client_crl is set and {path}.client_ca is not: set both, or neither")]
     RevocationWithoutCa {
         /// The table.
         path: KeyPath,
     },
-    /// Clients are refused, and told nothing.
+    /// `refuse_connects` is set without a server to redirect to.
     #[error(
-        "redirect.refuse_connects is true and redirect.server_reference is not set: name the \
-         server that clients are to use, or remove refuse_connects"
+        "redirect.refuse_connects is true and redirect.server_reference is not set: specify the \
+         server to redirect to, or remove refuse_connects"
     )]
     NoServerReference,
-    /// A message that may be sent could not be held.
+    /// Delayed message storage is below the maximum packet size.
     #[error(
         "delayed.bytes_max is {bytes} and mqtt.packet_bytes_max is {packet}: the former must not \
-         be smaller; delayed.messages_max = 0 turns delays off"
+         be smaller; delayed.messages_max = 0 disables delayed messages"
     )]
     DelayedBelowPacket {
-        /// Bytes that are held.
+        /// The storage limit.
         bytes: u64,
-        /// Bytes of a packet.
+        /// The maximum packet size.
         packet: u32,
     },
-    /// More entries than are looked at.
+    /// A list has too many entries.
     #[error(
-        "there are {count} [[{path}]]: at most {max} are taken, put some together by wildcards"
+        "there are {count} [[{path}]]: at most {max} are allowed; combine entries with wildcards"
     )]
     TooMany {
         /// The table.
         path: KeyPath,
-        /// How many there are.
+        /// The number of entries.
         count: usize,
-        /// How many may be.
+        /// The maximum.
         max: usize,
     },
-    /// No topic, or more references than wildcards.
+    /// A rewrite destination is not a topic, or refers to a missing wildcard.
     #[error(
-        "{path} is {value:?} and its source has {wildcards} wildcards: \
-         write a topic without + and #, in which $1 stands for what the first wildcard matches, $2 \
-         for the second, and so on"
+        "{path} is {value:?} and its source has {wildcards} wildcards: specify a topic without + \
+         or #, in which $1 expands to the first wildcard's match, $2 to the second, and so on"
     )]
     RewriteDestination {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// As written.
+        /// The configured value.
         value: String,
-        /// How many the source has.
+        /// The number of wildcards in the source.
         wildcards: usize,
     },
-    /// No QoS.
-    #[error("{path} is {value}: write 0, 1 or 2")]
+    /// An invalid QoS.
+    #[error("{path} is {value}: must be 0, 1 or 2")]
     Qos {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// As written.
+        /// The configured value.
         value: u8,
     },
     /// Spec: MQTT 5.0 section 3.8.3.1 [MQTT-3.8.3-4].
     #[error(
-        "{path} is shared and has no_local = true: MQTT forbids it, remove \
-         no_local"
+        "{path} is a shared subscription with no_local = true, which MQTT forbids: remove no_local"
     )]
     SharedNoLocal {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
     },
 }
 
 impl ConfigError {
-    /// The key or table to change; `None` if the choice is between several tables.
+    /// Returns the invalid key or table; `None` if several tables are involved.
     #[must_use]
     pub fn path(&self) -> Option<KeyPath> {
         let entry = |list, name: &String| KeyPath::from(list).join(Step::Entry(name.clone()));

@@ -1,4 +1,4 @@
-//! `[[extension]]` and its checks. Its record holds the same type. Pure.
+//! `[[extension]]`: extension settings, also stored in records, and their validation. Pure.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,41 +11,41 @@ use crate::raw::is_default;
 use crate::remote::{RemoteTls, host_and_port};
 use crate::table::{Checked, EntryError, Table};
 
-/// The most entries of each list and map.
+/// Maximum entries per list or map.
 const ENTRIES_MAX: usize = 64;
 const SETTINGS_BYTES_MAX: usize = 256 << 10;
 
-/// A WebAssembly module that the broker calls at its hooks.
+/// A WebAssembly module that implements broker hooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtensionSpec {
     /// Unique among extensions: 1 to 400 bytes without `+`, `#` and control characters.
     pub name: String,
-    /// The module's file, of up to 16 MiB. No record has this key.
+    /// The module file, up to 16 MiB. Only valid in `broker.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub file: Option<PathBuf>,
-    /// The SHA-256 that the file must have, in hexadecimal. No record has this key.
+    /// The file's expected SHA-256, in hexadecimal. Only valid in `broker.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub sha256: Option<String>,
-    /// Up to 64 topic filters for the hooks `publish` and `deliver`. Without any, `#`.
+    /// Up to 64 topic filters for the `publish` and `deliver` hooks; default: `#`.
     pub topics: Vec<String>,
-    /// The events for the hook `event`, as rules name them: `$events/client_connected`.
+    /// Event topics for the `event` hook, as in rules: `$events/client_connected`.
     pub events: Vec<String>,
-    /// The seconds between two calls of the hook `timer`, 1 to 86,400; default: 60.
+    /// The `timer` hook's interval in seconds, 1 to 86,400; default: 60.
     pub timer_seconds: Option<u32>,
-    /// Up to 64 texts that the module can read, of 256 KiB together.
+    /// Up to 64 strings that the module can read, 256 KiB in total.
     pub settings: BTreeMap<String, String>,
-    /// Up to 64 files that it can read, by name. A changed file starts the module again.
+    /// Up to 64 named secret files that the module can read. A file change restarts the module.
     pub secrets: BTreeMap<String, PathBuf>,
-    /// What it may do beside answering. By default nothing.
+    /// Host services that the module may use; default: none.
     pub allow: ExtensionGrants,
-    /// How the servers of `allow.http` are verified.
+    /// TLS settings for the servers in `allow.http`.
     pub tls: RemoteTls,
-    /// What one call may use.
+    /// Resource limits.
     pub limits: ExtensionLimits,
-    /// What follows when a call fails.
+    /// The action when a hook call fails.
     pub on_failure: OnHookFailure,
-    /// Extensions run from the lowest order to the highest, and then by name.
+    /// Execution order: lowest first, then by name.
     pub order: i32,
 }
 
@@ -53,23 +53,23 @@ pub struct ExtensionSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtensionGrants {
-    /// It may write lines to the log.
+    /// Allows writing log lines.
     pub log: bool,
-    /// It may keep up to 32 numbers, which become metrics.
+    /// Allows exporting up to 32 metrics.
     pub metrics: bool,
-    /// It may read and write the attributes of connections.
+    /// Allows reading and writing connection attributes.
     pub attributes: bool,
-    /// It sees the credentials of users without a record, and may let them in.
+    /// Allows reading the credentials of, and authenticating, users that are not built in.
     pub logins: bool,
-    /// It may disconnect any client.
+    /// Allows disconnecting any client.
     pub disconnect: bool,
-    /// Up to 64 topic filters. It may publish to these topics, and move messages to them.
+    /// Up to 64 topic filters to which the module may publish or redirect messages.
     pub publish: Vec<String>,
-    /// Up to 64 topic filters whose retained messages it may read.
+    /// Up to 64 topic filters whose retained messages the module may read.
     pub retained: Vec<String>,
     /// Up to 64 servers, as `host` or `host:port` for HTTPS, or with `http://` for plain HTTP.
     pub http: Vec<String>,
-    /// The size of its key-value store on each broker, up to 256 MiB; 0: it has none.
+    /// The key-value store's size per broker, up to 256 MiB; 0 disables it.
     pub store_bytes: u32,
 }
 
@@ -77,18 +77,19 @@ pub struct ExtensionGrants {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtensionLimits {
-    /// The memory of one instance, 64 KiB to 256 MiB; default: 16 MiB.
+    /// Memory per instance, 64 KiB to 256 MiB; default: 16 MiB.
     pub memory_bytes: u32,
-    /// The fuel of one call, which counts instructions: 1,000 to 4,000,000,000; default: 100,000,000.
+    /// Fuel (instruction budget) per call, 1,000 to 4,000,000,000; default: 100,000,000.
     pub fuel: u32,
-    /// The time of one call with all its waits, 10 to 300,000; default: 5,000.
+    /// Separately limits the wait for an instance, the call with its HTTP requests, and its
+    /// publishes: 10 to 300,000; default: 5,000.
     pub timeout_ms: u32,
-    /// The instances on a broker beside one for each worker, 1 to 256; default: 8.
+    /// Instances per broker in addition to one per worker, 1 to 256; default: 8.
     pub concurrency: u32,
 }
 
 impl ExtensionLimits {
-    /// The limits of an extension that names none.
+    /// The default limits.
     pub const DEFAULT: Self =
         Self { memory_bytes: 16 << 20, fuel: 100_000_000, timeout_ms: 5_000, concurrency: 8 };
 }
@@ -99,15 +100,15 @@ impl Default for ExtensionLimits {
     }
 }
 
-/// What follows when a call fails.
+/// The action when a hook call fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnHookFailure {
-    /// The message, subscription or client is refused.
+    /// Rejects the message, subscription or client.
     #[default]
     #[serde(alias = "Refuse")]
     Refuse,
-    /// It goes on as if the extension were not there.
+    /// Skips the extension and continues.
     #[serde(alias = "Continue")]
     Continue,
 }
@@ -127,7 +128,7 @@ impl std::fmt::Debug for ModuleFile {
     }
 }
 
-/// Whether an entry of `allow.http` has TLS, its host and its port; `None` if it is malformed.
+/// Parses an `allow.http` entry into TLS flag, host and port; `None` if malformed.
 #[must_use]
 pub fn http_server(entry: &str) -> Option<(bool, &str, u16)> {
     let plain = entry.strip_prefix("http://");
@@ -138,10 +139,10 @@ pub fn http_server(entry: &str) -> Option<(bool, &str, u16)> {
 }
 
 impl ExtensionSpec {
-    /// Checks the keys, without a look at the module.
+    /// Validates the settings, but not the module.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
         self.check(&Table::default()).map_err(|mistake| mistake.of("extension", &self.name))
     }
@@ -149,12 +150,12 @@ impl ExtensionSpec {
     fn check(&self, table: &Table) -> Checked {
         table.name(&self.name)?;
         filters(table, "topics", &self.topics)?;
-        let advice = format!("give at most {ENTRIES_MAX}");
+        let advice = format!("must have at most {ENTRIES_MAX} entries");
         table.need(self.events.len() <= ENTRIES_MAX, "events", &advice)?;
         table.need(self.secrets.len() <= ENTRIES_MAX, "secrets", &advice)?;
         table.need(self.settings.len() <= ENTRIES_MAX, "settings", &advice)?;
         let bytes: usize = self.settings.iter().map(|(name, text)| name.len() + text.len()).sum();
-        table.need(bytes <= SETTINGS_BYTES_MAX, "settings", "give at most 256 KiB together")?;
+        table.need(bytes <= SETTINGS_BYTES_MAX, "settings", "must be at most 256 KiB in total")?;
         table.range("timer_seconds", self.timer_seconds, 1, 86_400)?;
         table.tls(&self.tls)?;
         let (allow, limits) = (table.inner("allow"), table.inner("limits"));
@@ -162,7 +163,7 @@ impl ExtensionSpec {
         filters(&allow, "retained", &self.allow.retained)?;
         allow.need(self.allow.http.len() <= ENTRIES_MAX, "http", &advice)?;
         let advice =
-            "give each server as host or host:port, without a path; http:// allows plain HTTP";
+            "each server must be host or host:port, without a path; http:// allows plain HTTP";
         allow.need(self.allow.http.iter().all(|it| http_server(it).is_some()), "http", advice)?;
         allow.range("store_bytes", Some(self.allow.store_bytes), 0, 256 << 20)?;
         limits.range("memory_bytes", Some(self.limits.memory_bytes), 64 << 10, 256 << 20)?;
@@ -173,5 +174,5 @@ impl ExtensionSpec {
 }
 
 fn filters(table: &Table, key: &'static str, filters: &[String]) -> Checked {
-    table.filters(key, filters, "an extension works on plain topics")
+    table.filters(key, filters, "extensions apply only to ordinary topics")
 }

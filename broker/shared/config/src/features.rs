@@ -1,4 +1,4 @@
-//! `[sys]`, `[redirect]` and `[delayed]`: what a broker does beside routing messages. Pure.
+//! Settings of `$SYS` topics, client redirection and delayed messages. Pure.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use crate::error::ConfigError;
 use crate::mqtt::Mqtt;
 use crate::validate::{range, well_formed};
 
-/// Far from what a Maximum Packet Size or a text may hold.
+/// Well below the MQTT packet and string size limits.
 const SERVER_REFERENCE_BYTES_MAX: usize = 1024;
 
-/// `[sys]`: topics below `$SYS`, by Mosquitto's names. Each broker of a cluster has its own values.
+/// `[sys]`: Mosquitto-compatible `$SYS` topics. Values are per broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Sys {
-    /// Between two times that changed values are told, in seconds; 0: there are no such topics.
+    /// The interval for publishing changed values, in seconds; 0 disables the topics.
     pub interval_seconds: u16,
 }
 
@@ -26,16 +26,16 @@ impl Default for Sys {
     }
 }
 
-/// `[redirect]`: another server for clients that this one does not keep. MQTT 5.0 clients are told
-/// it with reason code 0x9C. Spec: MQTT 5.0 section 4.11.
+/// `[redirect]`: redirects MQTT 5.0 clients to another server with reason code 0x9C. Spec: MQTT 5.0
+/// section 4.11.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Redirect {
-    /// Server Reference: as the clients take it, for example `mqtt-b.example:8883`. Told at a drain
-    /// and at the end of the process, in place of "server shutting down".
+    /// The Server Reference, such as `mqtt-b.example:8883`. Sent on drain and shutdown instead of
+    /// "server shutting down".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server_reference: Option<Arc<str>>,
-    /// Whether every client is sent there that connects.
+    /// Whether to redirect every new connection.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub refuse_connects: bool,
 }
@@ -47,30 +47,29 @@ impl Redirect {
         };
         let is_sendable = (1..=SERVER_REFERENCE_BYTES_MAX).contains(&text.len())
             && !text.contains(char::is_control);
-        let advice = "name the server that clients are to use, in 1 to 1024 bytes without control \
-                      characters, as in \"mqtt-b.example:8883\"";
+        let advice = "must be a server address of 1 to 1024 bytes without control characters, as \
+            in \"mqtt-b.example:8883\"";
         well_formed(is_sendable, "redirect.server_reference", text, advice)
     }
 }
 
-/// `[delayed]`: `$delayed/<seconds>/<topic>`, what of it is held.
+/// `[delayed]`: limits for messages to `$delayed/<seconds>/<topic>`.
 ///
-/// QoS 1 and 2 are kept by the cluster, unless `durability` is `memory`; the rest by this broker.
+/// QoS 1 and 2 messages are replicated unless `durability` is `memory`; others stay on this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Delayed {
-    /// Messages held at one time by the cluster, and by this broker, there divided among the
-    /// workers; 0: nothing is delayed, and these topics
-    /// are like others.
+    /// Maximum pending messages, for the cluster and for this broker (split among its workers).
+    /// With 0, `$delayed` topics are ordinary topics.
     pub messages_max: u32,
-    /// Bytes of these messages, divided likewise.
+    /// Maximum total size of pending messages, split in the same way.
     pub bytes_max: u64,
-    /// Longest delay, in seconds.
+    /// Maximum delay, in seconds.
     pub seconds_max: u32,
 }
 
 impl Default for Delayed {
-    /// A few for each of many devices, in a small part of the memory, for a month.
+    /// Allows a few messages per device of a large fleet, delayed by up to a month.
     fn default() -> Self {
         Self { messages_max: 10_000, bytes_max: 64 * 1024 * 1024, seconds_max: 30 * 24 * 3_600 }
     }

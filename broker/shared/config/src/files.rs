@@ -1,4 +1,4 @@
-//! The tables that name files: those of TLS, and those of the policy. Pure.
+//! Paths of the TLS and access policy files. Pure.
 
 use std::path::PathBuf;
 
@@ -14,48 +14,46 @@ use crate::validate::named;
 pub struct TlsPaths {
     /// Certificate chain.
     pub server_certificate: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub server_key: PathBuf,
-    /// Trust anchors of clients' certificates; needed where the listener asks for them. A file, or a
-    /// folder of files, whatever their names.
+    /// CA certificates for verifying clients; required if a listener requests client certificates.
+    /// A file, or a directory whose files are all read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<PathBuf>,
-    /// A folder with more of them.
+    /// A directory of additional client CA certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca_folder: Option<PathBuf>,
-    /// Revocation lists of the authorities that issue clients' certificates. With them a certificate
-    /// whose issuer has no list here, or only one that is out of date, is refused too.
+    /// CRLs of the client CAs. If set, a certificate is also rejected when its issuer's CRL is
+    /// missing or stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_crl: Option<PathBuf>,
-    /// Their lists by URL, what a stale list means, and their OCSP responder.
+    /// CRL download, stale CRL and OCSP settings for client CAs.
     #[serde(default, skip_serializing_if = "crate::raw::is_default")]
     pub client_revocation: crate::RevocationChecks,
-    /// Where the OCSP responses for the server's certificates come from; absent: none is stapled.
+    /// OCSP stapling for server certificates; default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ocsp_stapling: Option<crate::OcspStapling>,
-    /// Files and folders in which the intermediates are looked for that `server_certificate` leaves
-    /// out.
+    /// Files and directories searched for intermediates missing from `server_certificate`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub server_issuers: Vec<PathBuf>,
-    /// Clients with TLS 1.2 are refused too.
+    /// Whether to require TLS 1.3.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls13_only: bool,
-    /// Clients' certificates are taken although they have run out, or do not hold yet: for devices
-    /// that can't be given new ones.
+    /// Accepts expired and not yet valid client certificates, for devices that cannot renew.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub client_dates_ignored: bool,
-    /// More chains, for MQTT clients that ask for certain server names.
+    /// Additional certificate chains, selected by SNI.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub named_certificates: Vec<crate::NamedCertificate>,
 }
 
 impl TlsPaths {
-    /// Whether trust anchors of clients' certificates are named.
+    /// Whether a client CA is configured.
     pub(crate) fn has_client_ca(&self) -> bool {
         self.client_ca.is_some() || self.client_ca_folder.is_some()
     }
 
-    /// The table at this path, with its server names in their plain form.
+    /// Validates the table at path `at` and normalises its server names.
     pub(crate) fn checked(mut self, at: KeyPath) -> Result<Self, ConfigError> {
         crate::revocation_checks::check_tls(&at, &self)?;
         if self.client_crl.is_some() && !self.has_client_ca() {
@@ -75,27 +73,26 @@ impl TlsPaths {
     }
 }
 
-/// `[policy]` and `[listeners.policy]`: files that HUP reads again.
+/// `[policy]` and `[listeners.policy]`: access policy files, reloaded on SIGHUP.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PolicyPaths {
-    /// Anonymous clients may do everything, whatever the ACL file says; where a listener lets them
-    /// in.
+    /// Exempts anonymous clients from the ACL file, on listeners that accept them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub trust_anonymous: bool,
-    /// Clients that may do everything may also read the past of streams. Others need a rule.
+    /// Lets unrestricted clients replay streams. Other clients need an ACL rule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_replay: bool,
-    /// Users and the hashes of their passwords, as `mosquitto_passwd` writes them.
+    /// Usernames and password hashes, in `mosquitto_passwd` format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
-    /// Who may do what, as Mosquitto's `acl_file`; without it everybody may do everything.
+    /// ACLs in Mosquitto's `acl_file` format; if unset, all access is allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acl_file: Option<PathBuf>,
-    /// A document of Mosquitto's dynamic security. It is asked before the other two.
+    /// A Mosquitto dynamic security file, consulted before the password and ACL files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub document: Option<PathBuf>,
-    /// The password file and the ACL file are those of mosquitto-go-auth.
+    /// Reads the password and ACL files in mosquitto-go-auth format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub go_auth: Option<crate::GoAuthPolicy>,
 }

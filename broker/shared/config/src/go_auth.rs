@@ -1,23 +1,23 @@
-//! `[policy.go_auth]`: the password file and the ACL file are those of mosquitto-go-auth. Pure.
+//! `[policy.go_auth]`: settings for mosquitto-go-auth password and ACL files. Pure.
 
 use serde::{Deserialize, Serialize};
 
 use crate::authentication::SaltEncoding;
 use crate::raw::is_default;
 
-/// How the files of a policy are read. The ACL file also gives rights to the users of sources.
+/// How the policy files are interpreted. The ACL file also applies to external users.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct GoAuthPolicy {
-    /// How the salt of a `PBKDF2$` hash is written.
+    /// The salt encoding of `PBKDF2$` hashes.
     #[serde(skip_serializing_if = "is_default")]
     pub salt_encoding: SaltEncoding,
-    /// Whether `acl_file` keeps Mosquitto's meaning, so that its absence allows everything.
+    /// Whether `acl_file` has Mosquitto's semantics, where omitting it allows everything.
     #[serde(skip_serializing_if = "is_default")]
     pub mosquitto_acl: bool,
-    /// Whether `password_file` only lists the users that `acl_file` may name. Sources check the
+    /// Whether `password_file` only lists users for `acl_file`, while identity providers verify
     /// passwords.
     #[serde(skip_serializing_if = "is_default")]
     pub names_only: bool,

@@ -1,11 +1,11 @@
-//! The broker's configuration file, `broker.toml`.
+//! Parsing and validation of the broker's configuration file, `broker.toml`.
 //!
-//! Pure: text in, [`Config`] or an error out. What is written is a [`RawConfig`]; what it means,
-//! checked as a whole, is a [`Config`]. The operator renders a `RawConfig` and runs the same
-//! checks before it rolls a change out; the broker reads the file with [`Config::parse`].
+//! Pure: text is parsed into a [`RawConfig`], which is validated into a [`Config`]. The operator
+//! renders a `RawConfig` and runs the same validation before a rollout; the broker calls
+//! [`Config::parse`].
 //!
-//! A table such as [`Mqtt`] is one type with its keys, defaults and ranges. Both hold it, and so does
-//! the engine. A table has a `Raw` form only where its meaning depends on other tables.
+//! A table such as [`Mqtt`] is one type, shared by both forms and the engine. It has a `Raw` form
+//! only if its meaning depends on other tables.
 
 mod authentication;
 mod certificate_identity;

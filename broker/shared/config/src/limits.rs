@@ -1,4 +1,4 @@
-//! `[sessions]`, `[retained]` and `[limits]`, and what of them follows from the memory budget. Pure.
+//! `[sessions]`, `[retained]` and `[limits]`, with defaults derived from the memory budget. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,86 +8,81 @@ use crate::mqtt::Mqtt;
 use crate::raw::{is_default, is_u32};
 use crate::validate::{holds_packet, range};
 
-/// Queue limit of one Session.
+/// Upper bound of a session's queue limit.
 pub(crate) const QUEUED_MESSAGES_MAX: u32 = 100_000_000;
-/// Below it the broker would not come up.
+/// The broker cannot start with less memory.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
-/// Subscriptions of one Session.
+/// Upper bound of a session's subscription limit.
 const SUBSCRIPTIONS_MAX: u32 = 10_000_000;
 const SUBSCRIPTIONS_DEFAULT: u32 = 1_000;
 
-/// Bytes of queued messages of durable sessions in memory, where there is that much: what fifty
-/// thousand messages of half a kilobyte take.
+/// Default message cache size for durable sessions: about 50,000 messages of 512 bytes.
 pub const DURABLE_CACHE_BYTES: u64 = 32 << 20;
 
-/// Percent of the memory budget that they have at most, unless it is configured.
+/// Caps the default cache size, as a percentage of the memory budget.
 const DURABLE_CACHE_PERCENT: u64 = 10;
 
 /// The default memory budget, in percent of the system's limit. The rest is for the page cache of
 /// the log, and for messages that arrive before a threshold is noticed.
 pub const BUDGET_PERCENT: u64 = 75;
 
-/// Percent of the memory budget that all queues of sessions that are not durable may have.
+/// Percentage of the memory budget for in-memory session queues.
 const QUEUED_PERCENT: u64 = 20;
-/// The same for durable sessions.
+/// Percentage of the memory budget for durable session queues.
 const DURABLE_PERCENT: u64 = 20;
-/// The same for retained messages. With the two above this stays 15 % below the mark from which
-/// publishers are held back, so that the defaults leave connections room and never reach it.
+/// Percentage for retained messages. The three shares total 15 % below the backpressure threshold,
+/// which leaves memory for connections.
 const RETAINED_PERCENT: u64 = 15;
-/// What the smallest message takes in a queue, in bytes: its place and what points at it included.
+/// Bytes used by the smallest queued message, including its slot and references.
 const MESSAGE_BYTES_MIN: u64 = 256;
-/// The budget for each durable session that is allowed by default. It leaves room for the session's
-/// connection and its messages.
+/// Budget per durable session for the default session limit, including its connection and messages.
 const BUDGET_PER_SESSION: u64 = 4 << 10;
-/// The same for a connection of a listener.
+/// Budget per connection for a listener's default connection limit.
 const BUDGET_PER_CONNECTION: u64 = 8 << 10;
-/// Small brokers allow so many, and rely on the marks of the budget.
+/// Floor of the default limit; small brokers rely on the memory thresholds instead.
 const SESSIONS_DEFAULT_MIN: u64 = 1_000_000;
 const CONNECTIONS_DEFAULT_MIN: u64 = 100_000;
-/// The budget where neither the configuration nor the system says what there is: what a small
-/// server has.
+/// The budget if neither the configuration nor the system specifies a memory size.
 const BUDGET_UNKNOWN: u64 = 4 << 30;
 
-/// `[sessions]`: limits of a Session.
+/// `[sessions]`: session limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Sessions {
-    /// Longest Session Expiry Interval, in seconds; a client that asks for more is given this.
+    /// Maximum Session Expiry Interval, in seconds; longer requests are capped.
     pub expiry_max_seconds: u32,
-    /// Unacknowledged QoS 1 and 2 messages on their way to one client.
+    /// Maximum in-flight QoS 1 and 2 messages to a client.
     pub inflight_max: u16,
-    /// Messages queued for one Session.
+    /// Maximum queued messages per session.
     pub queued_messages_max: u32,
-    /// Bytes queued for one Session.
+    /// Maximum queued bytes per session.
     pub queued_bytes_max: u64,
-    /// Bytes of unacknowledged messages on their way to one client whose session ends with its
-    /// connection or its broker; one message always may. 0 (default): as many as may be queued.
+    /// Maximum in-flight bytes per in-memory session; one message is always allowed. 0 (default):
+    /// the queue limit.
     #[serde(skip_serializing_if = "is_default")]
     pub inflight_bytes_max: u64,
-    /// Bytes queued for all Sessions of the broker together that end with their connections or their
-    /// broker. 0 (default): a fifth of the memory budget, so that queues never make memory scarce.
+    /// Maximum queued bytes across the broker's in-memory sessions. 0 (default): a fifth of the
+    /// memory budget.
     #[serde(skip_serializing_if = "is_default")]
     pub queued_bytes_total_max: u64,
-    /// Messages queued for all of them together, and as many again for all durable ones. 0
-    /// (default): one for each 256 bytes that the queues may have together, as the smallest
-    /// message takes that much.
+    /// Maximum queued messages across in-memory sessions, and separately across durable sessions. 0
+    /// (default): one per 256 bytes (the smallest message) of the total byte limit.
     #[serde(skip_serializing_if = "is_default")]
     pub queued_messages_total_max: u64,
-    /// Subscriptions of one Session. Default 1,000: more than any device holds, and it bounds what
-    /// one client can make the routing tables of all brokers hold.
+    /// Maximum subscriptions per session, which bounds a client's share of every broker's routing
+    /// table; default: 1,000.
     #[serde(skip_serializing_if = "is_u32::<SUBSCRIPTIONS_DEFAULT>")]
     pub subscriptions_max: u32,
-    /// Sessions that outlive their connections, in the whole cluster. 0 (default): one for each 4 KiB
-    /// of the memory budget, and at least 1,000,000.
+    /// Maximum durable sessions in the cluster. 0 (default): one per 4 KiB of the memory budget,
+    /// and at least 1,000,000.
     #[serde(skip_serializing_if = "is_default")]
     pub durable_max: u64,
-    /// Bytes queued for all of them together. 0 (default): a fifth of the memory budget of the
-    /// broker that takes the message.
+    /// Maximum queued bytes across durable sessions. 0 (default): a fifth of the receiving broker's
+    /// memory budget.
     #[serde(skip_serializing_if = "is_default")]
     pub durable_bytes_max: u64,
-    /// Bytes of those messages that each broker keeps in memory, as they are read from there at once;
-    /// the others are on its disk. 0 (default): 32 MiB, or a tenth of the memory budget if that is
-    /// less.
+    /// Each broker's memory cache for durable sessions' messages; the rest are read from disk. 0
+    /// (default): 32 MiB, or a tenth of the memory budget if lower.
     #[serde(skip_serializing_if = "is_default")]
     pub durable_cache_bytes: u64,
 }
@@ -116,7 +111,8 @@ impl Sessions {
         range("sessions.inflight_max", inflight, 1, u16::MAX)?;
         range("sessions.subscriptions_max", self.subscriptions_max, 1, SUBSCRIPTIONS_MAX)?;
         range("sessions.queued_messages_max", queued, 1, QUEUED_MESSAGES_MAX)?;
-        // For Mosquitto, an empty queue takes any message, and what is in flight counts apart.
+        // In Mosquitto, an empty queue accepts any message, and in-flight messages count
+        // separately.
         if mqtt.is_strict() && queued < u32::from(inflight) {
             return Err(ConfigError::QueueBelowInflight { inflight, queued });
         }
@@ -125,7 +121,7 @@ impl Sessions {
         range("sessions.durable_bytes_max", self.durable_bytes_max, min, u64::MAX)
     }
 
-    /// Gives the limits that the configuration leaves open their share of a memory budget.
+    /// Derives unset limits from the memory budget.
     #[must_use]
     pub fn within(self, budget: Option<u64>) -> Self {
         let queued = or(self.queued_bytes_total_max, percent(budget, QUEUED_PERCENT));
@@ -154,21 +150,21 @@ impl ListenerLimits {
     }
 }
 
-/// `[retained]`: limits of the store of retained messages.
+/// `[retained]`: retained message limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Retained {
-    /// Retained messages in the cluster.
+    /// Maximum retained messages in the cluster.
     pub messages_max: u64,
-    /// Bytes of all retained messages, topics included. 0 (default): 15 % of the memory budget of
-    /// the broker that takes the message.
+    /// Maximum total size, including topics. 0 (default): 15 % of the receiving broker's memory
+    /// budget.
     #[serde(skip_serializing_if = "is_default")]
     pub bytes_max: u64,
-    /// Longest time that one is kept, in seconds, whatever its Message Expiry Interval. 0
-    /// (default): as long as it asks, since a last known value has no age of its own.
+    /// Maximum lifetime in seconds, regardless of the Message Expiry Interval. 0 (default): no
+    /// limit.
     #[serde(skip_serializing_if = "is_default")]
     pub expiry_max_seconds: u32,
-    /// Whether a new subscription gets a retained message only while its publisher may publish it.
+    /// Whether a retained message is delivered only while its publisher is still authorised.
     #[serde(skip_serializing_if = "is_default")]
     pub check_source: bool,
 }
@@ -191,28 +187,26 @@ impl Retained {
     }
 }
 
-/// `[limits]`: of the whole process.
+/// `[limits]`: process-wide limits.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// Network Connections in all. 0 (default): as many as there may be open files, so that who is
-    /// beyond is told so rather than left in the kernel's backlog.
+    /// Maximum connections. 0 (default): derived from the open file limit, so that excess clients
+    /// are rejected instead of waiting in the listen backlog.
     pub connections_max: u32,
-    /// Connected clients and the sessions of disconnected ones together. A client that has a session
-    /// can always reconnect. 0 (default): any number.
+    /// Maximum connected clients plus offline sessions. A client with a session can always
+    /// reconnect. 0 (default): unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub clients_max: u32,
-    /// Network Connections of one address. 0 (default): any number, as whole sites stand behind one
-    /// address.
+    /// Maximum connections per IP address. 0 (default): unlimited, as sites may be behind NAT.
     pub connections_per_address_max: u32,
-    /// Network Connections of one user with different Client Identifiers, where the user's own quota
-    /// is not less. 0 (default): any number, as fleets share a user.
+    /// Maximum connections with distinct client IDs per user, unless the user's quota is lower. 0
+    /// (default): unlimited, as fleets may share a user.
     pub connections_per_user_max: u32,
-    /// Bytes of memory that the process may use: from 70 % on the heaviest publishers wait, from 85 %
-    /// on new clients are refused. 0 (default): three quarters of the memory of the machine, or of
-    /// the control group if that is less.
+    /// The memory budget in bytes. At 70 % the busiest publishers are paused; at 85 % new clients
+    /// are rejected. 0 (default): 75 % of the machine's memory, or of the cgroup limit if lower.
     pub memory_bytes_max: u64,
 }
 

@@ -1,4 +1,4 @@
-//! A place where clients connect, as the broker uses it. Pure.
+//! Validated listener settings. Pure.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -8,62 +8,61 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CertificateIdentity, ListenerLimits, ListenerMqtt, PolicyPaths, TlsPaths};
 
-/// A place where clients connect.
+/// A validated client listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// Unique name, a DNS label.
     pub name: String,
     /// Transport.
     pub protocol: Protocol,
-    /// Where it is bound.
+    /// The bind address.
     pub bind: Bind,
-    /// Addresses on the same port beside that one, as far as the machine has them.
+    /// Additional addresses on the same port, bound if the machine has them.
     pub more_addresses: Vec<IpAddr>,
-    /// Whether a PROXY protocol header comes before each connection.
+    /// Whether connections start with a PROXY protocol header.
     pub proxy_protocol: bool,
-    /// Whether the proxy ends TLS, and its header stands in for the client's certificate.
+    /// Whether the proxy terminates TLS and reports the client certificate in its header.
     pub proxy_tls: bool,
-    /// Ways by which a client may prove who it is; at least one, each once.
+    /// Allowed authentication methods; at least one, without duplicates.
     pub authentication: Vec<Authentication>,
-    /// Whether clients without a user name may come in, where the policy has a group for them.
+    /// Whether anonymous clients may connect, if the policy has an anonymous group.
     pub anonymous: bool,
     /// Whether clients present certificates.
     pub client_certificates: ClientCertificates,
-    /// Web pages that may connect by WebSocket, as in `Origin`; empty: any.
+    /// Allowed WebSocket `Origin` values; empty: any.
     pub websocket_origins: Vec<String>,
-    /// The folder whose files an HTTP listener serves.
+    /// The static file directory of an HTTP listener.
     pub http_dir: Option<PathBuf>,
-    /// Whether an HTTP listener takes messages, in place of serving Mosquitto's HTTP API.
+    /// Whether an HTTP listener accepts publishes instead of serving Mosquitto's HTTP API.
     pub http_publish: bool,
-    /// What in a certificate is the user name.
+    /// The certificate field used as the username.
     pub certificate_username: CertificateUsername,
     /// Overrides `certificate_username`.
     pub certificate_identity: Option<CertificateIdentity>,
-    /// The most plaintext in a TLS record that the broker sends; `None`: the limit of TLS.
+    /// Maximum plaintext size of outgoing TLS records; `None`: the TLS limit.
     pub tls_record_bytes_max: Option<u32>,
     /// Whether TLS session tickets are issued and accepted.
     pub tls_session_tickets: bool,
-    /// Files of its own; `None`: those of all.
+    /// Overrides the broker-wide TLS files.
     pub tls: Option<TlsPaths>,
-    /// Users and rights of its own; `None`: those of all.
+    /// Overrides the broker-wide access policy.
     pub policy: Option<ListenerPolicy>,
-    /// What of the protocol its clients may use.
+    /// MQTT features available on this listener.
     pub mqtt: ListenerMqtt,
-    /// How many clients.
+    /// Connection and rate limits.
     pub limits: ListenerLimits,
 }
 
-/// A listener's own users and rights.
+/// A per-listener access policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerPolicy {
-    /// The name under which they are told apart from others: that of the first listener whose policy
-    /// comes from the same files.
+    /// Identifies the policy: the name of the first listener that uses the same files.
     pub realm: Arc<str>,
     /// The files.
     pub paths: PolicyPaths,
 }
 
-/// A version of the protocol.
+/// An MQTT protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 pub enum ProtocolVersion {
     /// MQTT 3.1, protocol name `MQIsdp`.
@@ -78,11 +77,11 @@ pub enum ProtocolVersion {
 }
 
 impl ProtocolVersion {
-    /// All of them.
+    /// All versions.
     pub const ALL: [Self; 3] = [Self::V31, Self::V311, Self::V5];
 }
 
-/// What in a client's certificate is its user name.
+/// The certificate field used as the username.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -91,18 +90,18 @@ pub enum CertificateUsername {
     /// The first Common Name of the subject.
     #[default]
     CommonName,
-    /// The subject as RFC 2253 writes it: `CN=pump,OU=field,O=Works`.
+    /// The subject in RFC 2253 format: `CN=pump,OU=field,O=Works`.
     Subject,
 }
 
 impl Listener {
-    /// Whether the source of identity is meant for this listener.
+    /// Whether this listener uses the identity provider.
     #[must_use]
     pub fn asks(&self, source: &crate::Source) -> bool {
         source.listeners.is_empty() || source.listeners.contains(&self.name)
     }
 
-    /// Whether anything is said on a connection before MQTT.
+    /// Whether a handshake or header precedes MQTT on a connection.
     pub fn has_handshake(&self) -> bool {
         self.protocol != Protocol::Mqtt || self.proxy_protocol
     }
@@ -112,16 +111,16 @@ impl Listener {
         self.protocol.is_http() && !self.http_publish
     }
 
-    /// Whether this way of proving an identity is open here.
+    /// Whether the listener allows this authentication method.
     pub fn allows(&self, authentication: Authentication) -> bool {
         self.authentication.contains(&authentication)
     }
 }
 
-/// Where a listener is bound.
+/// A listener's bind address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Bind {
-    /// Address and port; port 0 takes a free one.
+    /// Address and port; port 0 selects a free port.
     Tcp(SocketAddr),
     /// Path of a Unix socket.
     Unix(PathBuf),
@@ -142,7 +141,7 @@ impl std::fmt::Display for Bind {
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
-    /// MQTT over TCP, readable by whoever is on the way.
+    /// MQTT over TCP, unencrypted.
     Mqtt,
     /// MQTT over TLS.
     #[default]
@@ -151,9 +150,9 @@ pub enum Protocol {
     Ws,
     /// MQTT over WebSocket over TLS.
     Wss,
-    /// HTTP: messages with `http_publish`, or else Mosquitto's HTTP API and the files of `http_dir`.
+    /// HTTP: publishing with `http_publish`, otherwise Mosquitto's HTTP API and `http_dir`.
     Http,
-    /// The same over TLS.
+    /// Like `http`, over TLS.
     Https,
 }
 
@@ -163,17 +162,17 @@ impl Protocol {
         matches!(self, Self::Mqtts | Self::Wss | Self::Https)
     }
 
-    /// Whether it speaks HTTP in place of MQTT.
+    /// Whether the protocol is HTTP or HTTPS.
     pub fn is_http(self) -> bool {
         matches!(self, Self::Http | Self::Https)
     }
 
-    /// Whether packets travel in WebSocket messages.
+    /// Whether the transport is WebSocket.
     pub fn is_websocket(self) -> bool {
         matches!(self, Self::Ws | Self::Wss)
     }
 
-    /// The word in the file.
+    /// Returns the value as spelt in `broker.toml`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Mqtt => "mqtt",
@@ -186,18 +185,17 @@ impl Protocol {
     }
 }
 
-/// A way by which a client proves who it is.
+/// A client authentication method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Authentication {
-    /// User name and password in CONNECT.
+    /// Username and password in CONNECT.
     Password,
-    /// The common name of the client's certificate is the user name.
+    /// The common name of the client's certificate is the username.
     X509,
-    /// The user name in CONNECT is believed. For a broker that stands alone.
+    /// Trusts the CONNECT username without verification. Stand-alone brokers only.
     Believed,
-    /// The user name in CONNECT is ignored: every client is anonymous. For a broker that stands
-    /// alone.
+    /// Ignores the CONNECT username: all clients are anonymous. Stand-alone brokers only.
     Anonymous,
 }
 
@@ -205,10 +203,10 @@ pub enum Authentication {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientCertificates {
-    /// Not asked for.
+    /// Not requested.
     None,
-    /// Asked for; a client without one goes on and needs another proof.
+    /// Requested; clients without one need another authentication method.
     Optional,
-    /// A client without one fails in the handshake.
+    /// The handshake fails without a certificate.
     Required,
 }

@@ -1,13 +1,13 @@
-//! What can be wrong with the keys of one listener. Pure.
+//! Listener validation errors. Pure.
 
 use crate::ConfigError;
 use crate::listener_tables::{ID_PREFIX_BYTES_MAX, MOUNT_POINT_BYTES_MAX, MOUNT_POINT_LEVELS_MAX};
 
-/// What is wrong with a listener. The message follows its name.
+/// A listener validation error. The message is printed after the listener's name.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ListenerError {
-    /// Certificates of a listener that shows none.
+    /// TLS files on a listener without TLS.
     #[error(
         "has [listeners.tls] and protocol {protocol:?}: use protocol \"mqtts\" or \
          \"wss\", or remove the table"
@@ -25,10 +25,10 @@ pub enum ListenerError {
     /// `certificate_identity` is invalid, or would have no effect.
     #[error("has certificate_identity: {advice}")]
     CertificateIdentity {
-        /// What to change.
+        /// How to fix the error.
         advice: &'static str,
     },
-    /// Files that nothing would serve.
+    /// `http_dir` on a non-HTTP listener.
     #[error(
         "has http_dir and protocol {protocol:?}: use protocol \"http\" or \"https\", or remove it"
     )]
@@ -36,73 +36,73 @@ pub enum ListenerError {
         /// Its protocol.
         protocol: &'static str,
     },
-    /// The HTTP API knows its callers by name and password alone.
+    /// The HTTP API identifies callers only by username and password.
     #[error(
-        "serves the HTTP API, which takes neither a PROXY header nor a user name from a certificate: \
-         remove those settings, or set http_publish to take messages"
+        "serves the HTTP API, which supports neither a PROXY header nor certificate \
+         authentication: remove those settings, or set http_publish to accept messages"
     )]
     NotForHttp,
-    /// Messages by HTTP on a listener that serves something else.
+    /// `http_publish` on a non-HTTP listener, or together with `http_dir`.
     #[error("has http_publish: use protocol \"http\" or \"https\" without http_dir, or remove it")]
     HttpPublish,
-    /// The operator and a file would both give the policy.
+    /// Policy files are set in a cluster, where the operator supplies the policy.
     #[error(
-        "has [listeners.policy], which is for a broker that stands alone: in a \
-         cluster the operator gives the policy, remove the table"
+        "has [listeners.policy], which is for stand-alone brokers: remove it; in a cluster the \
+         operator supplies the access policy"
     )]
     PolicyInCluster,
-    /// The subject of certificates that prove nothing.
+    /// `certificate_username` without X.509 authentication.
     #[error(
         "has certificate_username = \"subject\" and does not allow authentication \
          \"x509\": allow it, or remove certificate_username"
     )]
     SubjectWithoutX509,
-    /// A proxy's word about TLS where there is no proxy, or where the listener has the certificate itself.
+    /// `proxy_tls` without the PROXY protocol, or on a listener that terminates TLS itself.
     #[error(
         "has proxy_tls: set proxy_protocol, use protocol \"mqtt\", \"ws\" or \"http\", and remove \
-         certificate_username, as a proxy tells only the common name"
+         certificate_username, because a proxy reports only the common name"
     )]
     ProxyTls,
-    /// Nobody could connect.
+    /// No protocol version is allowed.
     #[error("has mqtt.protocol_versions = []: allow \"3.1\", \"3.1.1\" or \"5.0\"")]
     NoVersion,
-    /// Text that is no beginning of topics.
+    /// The mount point is not a valid topic prefix.
     #[error(
-        "has mqtt.mount_point = {value:?}: write 1 to {MOUNT_POINT_BYTES_MAX} bytes \
-         of at most {MOUNT_POINT_LEVELS_MAX} levels, without $ at the beginning, wildcards and control \
-         characters, as in \"plant-7/\""
+        "has mqtt.mount_point = {value:?}: use 1 to {MOUNT_POINT_BYTES_MAX} bytes and at most \
+         {MOUNT_POINT_LEVELS_MAX} levels, without a leading $, wildcards or control characters, \
+         as in \"plant-7/\""
     )]
     MountPoint {
-        /// As written.
+        /// The configured value.
         value: String,
     },
-    /// Text that is no beginning of identifiers.
+    /// An invalid client ID prefix.
     #[error(
-        "has mqtt.assigned_client_id_prefix = {value:?}: write at most \
-         {ID_PREFIX_BYTES_MAX} bytes without control characters"
+        "has mqtt.assigned_client_id_prefix = {value:?}: use at most {ID_PREFIX_BYTES_MAX} bytes \
+         without control characters"
     )]
     IdPrefix {
-        /// As written.
+        /// The configured value.
         value: String,
     },
-    /// A listener of a cluster that believes everybody.
+    /// A cluster listener that does not verify credentials.
     #[error(
-        "has authentication {way:?}, which is for a broker that stands alone: \
-         allow \"password\" or \"x509\""
+        "has authentication {way:?}, which is for stand-alone brokers: allow \"password\" or \
+         \"x509\""
     )]
     UnprovenInCluster {
-        /// What it allows.
+        /// The authentication method.
         way: &'static str,
     },
-    /// A listener without TLS that does not say so twice.
+    /// An unencrypted listener without `acknowledge_plaintext`.
     #[error(
-        "has protocol {protocol:?}, which is readable on the network, and \
-         acknowledge_plaintext = false: set it to true, or use protocol {secure:?}"
+        "has protocol {protocol:?}, which is unencrypted, and acknowledge_plaintext = false: set \
+         it to true, or use protocol {secure:?}"
     )]
     Plaintext {
         /// Its protocol.
         protocol: &'static str,
-        /// The same one with TLS.
+        /// The equivalent protocol with TLS.
         secure: &'static str,
     },
     /// `acknowledge_plaintext` on a listener with TLS.
@@ -114,37 +114,36 @@ pub enum ListenerError {
         /// Its protocol.
         protocol: &'static str,
     },
-    /// Nowhere to bind.
+    /// Neither a port nor a Unix socket is set.
     #[error("has no port: set port, or unix_socket")]
     NoPort,
-    /// Two places to bind.
-    #[error("has both port and unix_socket: leave one out")]
+    /// Both a port and a Unix socket are set.
+    #[error("has both port and unix_socket: remove one")]
     PortAndUnixSocket,
-    /// A proxy's header where there is no network.
-    #[error("has proxy_protocol on a Unix socket: leave proxy_protocol out")]
+    /// The PROXY protocol on a Unix socket.
+    #[error("has proxy_protocol on a Unix socket: remove proxy_protocol")]
     ProxyOnUnixSocket,
-    /// Pages named where none connects.
+    /// `websocket_origins` on a non-WebSocket listener.
     #[error(
-        "has protocol {protocol:?} and websocket_origins: they are for \"ws\" and \
-         \"wss\", remove them"
+        "has protocol {protocol:?} and websocket_origins: use \"ws\" or \"wss\", or remove them"
     )]
     OriginsWithoutWebSocket {
         /// Its protocol.
         protocol: &'static str,
     },
-    /// A page that no browser names so.
+    /// A malformed origin.
     #[error(
-        "has {value:?} in websocket_origins: write scheme and host, with a port \
-         that is not the scheme's own, as https://plant.example or http://localhost:8080"
+        "has {value:?} in websocket_origins: specify scheme and host, and a port only if it is not \
+         the default, as in https://plant.example or http://localhost:8080"
     )]
     Origin {
-        /// As written.
+        /// The configured value.
         value: String,
     },
-    /// Nobody could log in.
+    /// No authentication method is allowed.
     #[error("has authentication = []: allow \"password\" or \"x509\"")]
     NoAuthentication,
-    /// Certificates asked for on a listener that has no handshake.
+    /// Client certificates on a listener without TLS.
     #[error(
         "has protocol {protocol:?} and client_certificates = {mode:?}: \
          certificates need TLS, use protocol \"mqtts\" or client_certificates = \"none\""
@@ -152,22 +151,22 @@ pub enum ListenerError {
     CertificatesWithoutTls {
         /// Its protocol.
         protocol: &'static str,
-        /// What it asks for.
+        /// The value of `client_certificates`.
         mode: &'static str,
     },
-    /// X.509 is a way in, but no certificate is asked for.
+    /// X.509 authentication is allowed, but no certificate is requested.
     #[error(
         "allows authentication \"x509\" with client_certificates = \"none\": \
          set the latter to \"optional\" or \"required\", or remove \"x509\""
     )]
     X509WithoutCertificates,
-    /// Certificates asked for, but nothing to check them by.
+    /// Client certificates are requested without a CA to verify them.
     #[error(
-        "has client_certificates = {mode:?} and tls.client_ca is not set: \
-         name the trust anchor of the clients' certificates"
+        "has client_certificates = {mode:?} and tls.client_ca is not set: specify the CA that \
+         issues client certificates"
     )]
     NoClientCa {
-        /// What it asks for.
+        /// The value of `client_certificates`.
         mode: &'static str,
     },
 }

@@ -1,4 +1,4 @@
-//! `[listeners.mqtt]` and `[listeners.limits]`: their keys, defaults and ranges. Pure.
+//! Per-listener MQTT settings and limits: `[listeners.mqtt]` and `[listeners.limits]`. Pure.
 
 use std::borrow::Cow;
 
@@ -8,50 +8,50 @@ use crate::raw::is_default;
 use crate::validate::range;
 use crate::{ConfigError, KeyPath, ListenerError, ProtocolVersion};
 
-/// Connections of one listener.
+/// Upper bound of a listener's connection limit.
 pub(crate) const CONNECTIONS_MAX: u32 = 10_000_000;
-/// Far below what a topic may hold.
+/// Well below the maximum topic length.
 pub(crate) const MOUNT_POINT_BYTES_MAX: usize = 1024;
 /// Leaves most levels to clients.
 pub(crate) const MOUNT_POINT_LEVELS_MAX: usize = 16;
-/// Leaves room for what tells identifiers apart.
+/// Leaves space for the unique part of a client ID.
 pub(crate) const ID_PREFIX_BYTES_MAX: usize = 64;
 
-/// `[listeners.mqtt]`: what of the protocol a listener's clients may use.
+/// `[listeners.mqtt]`: MQTT features available on a listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenerMqtt {
-    /// Put before every topic that its clients name, and taken away again from what they get: they
-    /// see no other topics. Rights are asked for whole topics.
+    /// A topic prefix that confines clients: added to incoming topics and stripped from outgoing
+    /// ones. ACLs apply to the full topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mount_point: Option<String>,
-    /// Highest QoS, 0 to 2: a PUBLISH above ends the connection (0x9B), a SUBSCRIBE above is granted
-    /// this one. Spec: MQTT 5.0 section 3.2.2.3.4.
+    /// Maximum QoS, 0 to 2. A higher PUBLISH closes the connection (0x9B); a higher SUBSCRIBE is
+    /// downgraded. Spec: MQTT 5.0 section 3.2.2.3.4.
     pub qos_max: u8,
-    /// Whether messages may be retained; where not, one ends the connection (0x9A).
+    /// Whether retained messages are allowed; if not, publishing one closes the connection (0x9A).
     /// Spec: MQTT 5.0 section 3.2.2.3.5.
     pub retain_available: bool,
-    /// Versions of the protocol that are taken: `3.1`, `3.1.1` and `5.0`; others get 0x84.
+    /// Accepted MQTT versions, from `3.1`, `3.1.1` and `5.0`; others are rejected (0x84).
     pub protocol_versions: Cow<'static, [ProtocolVersion]>,
-    /// Whether a client without identifier is given one; where not, it is refused (0x85).
+    /// Whether clients without a client ID are assigned one; otherwise they are rejected (0x85).
     pub assign_client_ids: bool,
-    /// How identifiers begin that the broker assigns; default: `dunlin-`.
+    /// The prefix of assigned client IDs; default: `dunlin-`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub assigned_client_id_prefix: Option<String>,
-    /// How the identifier of each client must begin; others are refused (0x87).
+    /// The required client ID prefix; other clients are rejected (0x87).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub required_client_id_prefix: Option<String>,
-    /// Whether the user's name replaces the client's identifier. Anonymous clients are refused (0x87).
+    /// Whether the username replaces the client ID. Anonymous clients are rejected (0x87).
     #[serde(skip_serializing_if = "is_default")]
     pub username_as_client_id: bool,
-    /// Largest payload, in bytes; a message with more is refused (0x97). 0 (default): what fits in
-    /// `mqtt.packet_bytes_max`.
+    /// Maximum payload size in bytes; larger messages are rejected (0x97). 0 (default): only
+    /// `mqtt.packet_bytes_max` applies.
     #[serde(skip_serializing_if = "is_default")]
     pub payload_bytes_max: u32,
-    /// In place of `mqtt.topic_alias_maximum`.
+    /// Overrides `mqtt.topic_alias_maximum`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic_alias_maximum: Option<u16>,
-    /// In place of `mqtt.topic_alias_maximum_outbound`.
+    /// Overrides `mqtt.topic_alias_maximum_outbound`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic_alias_maximum_outbound: Option<u16>,
 }
@@ -63,7 +63,7 @@ impl Default for ListenerMqtt {
 }
 
 impl ListenerMqtt {
-    /// All of the protocol: the default.
+    /// The default: all features enabled.
     pub const ALL: Self = Self {
         mount_point: None,
         qos_max: 2,
@@ -97,7 +97,7 @@ impl ListenerMqtt {
     }
 }
 
-/// The beginning of a topic that clients can have.
+/// Whether `text` is a valid prefix for client topics.
 fn is_mount_point(text: &str) -> bool {
     let levels = text.bytes().filter(|byte| *byte == b'/').count();
     (1..=MOUNT_POINT_BYTES_MAX).contains(&text.len())
@@ -106,33 +106,31 @@ fn is_mount_point(text: &str) -> bool {
         && !text.chars().any(|c| matches!(c, '+' | '#') || c.is_control())
 }
 
-/// `[listeners.limits]`: how many clients a listener takes, and how fast.
+/// `[listeners.limits]`: a listener's connection and rate limits.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(deny_unknown_fields, default)]
 pub struct ListenerLimits {
-    /// Network Connections at one time. 0 (default): one for each 8 KiB of the memory budget, and at
+    /// Maximum concurrent connections. 0 (default): one per 8 KiB of the memory budget, and at
     /// least 100,000.
     #[serde(skip_serializing_if = "is_default")]
     pub connections: u32,
-    /// Network Connections accepted in a second; more wait in the kernel's backlog. 0 (default): as
-    /// many as the machine takes in beside its other work.
+    /// Connection rate limit; excess connections wait in the listen backlog. 0 (default): adapts to
+    /// the broker's load.
     #[serde(skip_serializing_if = "is_default")]
     pub connections_per_second: u32,
-    /// PUBLISH packets a second that each client is read, if its user's quota is not less; what
-    /// is beyond waits in the client. 0 (default): any number, as only the operator of a fleet
-    /// knows what its devices send.
+    /// PUBLISH rate limit per client, unless the user's quota is lower. The broker pauses reading
+    /// from faster clients. 0 (default): unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub client_publishes_per_second: u32,
-    /// Bytes of them; packets that would take longer than 30 seconds are too large. 0: any number.
+    /// Byte rate limit per client; a packet needing over 30 seconds is too large. 0: unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub client_bytes_per_second: u64,
-    /// PUBLISH packets a second that all clients of the listener together are read. 0 (default):
-    /// any number.
+    /// PUBLISH rate limit across the listener's clients. 0 (default): unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub publishes_per_second: u32,
-    /// Bytes of them. 0 (default): any number.
+    /// Byte rate limit across the listener's clients. 0 (default): unlimited.
     #[serde(skip_serializing_if = "is_default")]
     pub bytes_per_second: u64,
 }

@@ -1,4 +1,4 @@
-//! `[log]`: its keys, their defaults and their ranges. Pure.
+//! `[log]`: logging settings. Pure.
 
 use std::path::PathBuf;
 
@@ -8,38 +8,37 @@ use crate::error::ConfigError;
 use crate::raw::is_yes;
 use crate::validate::{named, range};
 
-/// `local7`, the last one of RFC 5424.
+/// `local7`, the highest facility in RFC 5424.
 const SYSLOG_FACILITY_MAX: u8 = 23;
 
-/// `[log]`: what is logged, how, and where to; to several places at once, or to none.
+/// `[log]`: log level, format and any number of destinations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
-    /// One JSON object a line, or text for people.
+    /// The log line format.
     pub format: LogFormat,
-    /// Least severity that is written.
+    /// The minimum severity logged.
     pub level: LogLevel,
-    /// How each line says when it was written, as `strftime` has it, in local time; empty: it does not.
-    /// Absent: RFC 3339 in UTC.
+    /// The `strftime` format of timestamps, in local time; empty omits them. Default: RFC 3339 in
+    /// UTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_format: Option<String>,
-    /// Whether lines go to standard error (default).
+    /// Whether to log to standard error (default).
     #[serde(skip_serializing_if = "is_yes")]
     pub stderr: bool,
-    /// Whether they go to standard output.
+    /// Whether to log to standard output.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stdout: bool,
-    /// A file that they are appended to; opened anew at HUP, for who has moved it away.
+    /// A log file to append to; reopened on SIGHUP for log rotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<PathBuf>,
-    /// The facility, 0 to 23, under which the system's log (`/dev/log`) gets them; 3 is that of
-    /// daemons. Absent: it gets none.
+    /// Enables syslog (`/dev/log`) with this facility, 0 to 23; 3 is `daemon`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub syslog_facility: Option<u8>,
 }
 
 impl Default for Log {
-    /// All that matters, to standard error.
+    /// Logs to standard error.
     fn default() -> Self {
         Self {
             format: LogFormat::default(),
@@ -60,40 +59,40 @@ impl Log {
     }
 }
 
-/// Shape of a log line.
+/// The log line format.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// One JSON object a line.
+    /// One JSON object per line.
     #[default]
     Json,
-    /// Text for people.
+    /// Human-readable text.
     Text,
 }
 
-/// Least severity that is written.
+/// The minimum severity logged.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {
-    /// A person must look.
+    /// Failures that need attention.
     Error,
-    /// Unexpected, but work goes on.
+    /// Unexpected but recoverable events.
     Warn,
-    /// Changes of state.
+    /// State changes.
     #[default]
     Info,
-    /// For finding faults.
+    /// Troubleshooting detail.
     Debug,
     /// Everything.
     Trace,
 }
 
 impl LogLevel {
-    /// The word in the file.
+    /// Returns the value as spelt in `broker.toml`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Error => "error",

@@ -1,4 +1,4 @@
-//! `[mqtt]`: its keys, their defaults and their ranges. Pure.
+//! `[mqtt]`: protocol settings and limits. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,64 +8,60 @@ use crate::validate::{holds_packet, range, well_formed};
 
 /// Largest packet of the protocol. Spec: MQTT 5.0 section 1.5.5, plus the fixed header.
 pub(crate) const PACKET_BYTES_MAX: u32 = 268_435_455 + 5;
-/// Largest packet in a cluster: with its topic, and that of a group, it goes to other brokers in one
-/// frame of 8 MiB.
+/// Maximum packet size in a cluster: the packet, its topic and a shared subscription's filter must
+/// fit in an 8 MiB peer frame.
 const CLUSTER_PACKET_BYTES_MAX: u32 = 7 << 20;
-/// A CONNECT with every field in use fits.
+/// Large enough for a CONNECT with every field set.
 const PACKET_BYTES_MIN: u32 = 1024;
-/// Mosquitto's least.
+/// Mosquitto's minimum.
 const MOSQUITTO_PACKET_BYTES_MIN: u32 = 20;
-/// Far from what a Maximum Packet Size or a text may hold.
+/// Well below the MQTT packet and string size limits.
 const RESPONSE_INFORMATION_BYTES_MAX: usize = 1024;
-/// The most that the broker matches.
+/// The deepest topic that the broker can match.
 const TOPIC_LEVELS_MAX: u16 = 201;
 const TOPIC_LEVELS_DEFAULT: u16 = 128;
 const TOPIC_ALIAS_MAXIMUM_OUTBOUND: u16 = 32;
 
-/// `[mqtt]`: limits of a packet and of a Network Connection, and choices of the protocol.
+/// `[mqtt]`: packet and connection limits, and protocol options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct Mqtt {
-    /// Largest packet that is read, in bytes. Spec: MQTT 5.0 section 3.2.2.3.6.
+    /// Maximum incoming packet size, in bytes. Spec: MQTT 5.0 section 3.2.2.3.6.
     pub packet_bytes_max: u32,
-    /// Unacknowledged QoS 1 and 2 PUBLISH packets taken from one client at a time.
-    /// Spec: MQTT 5.0 section 3.2.2.3.3.
+    /// Maximum unacknowledged QoS 1 and 2 messages from a client. Spec: MQTT 5.0 section 3.2.2.3.3.
     pub receive_maximum: u16,
-    /// Topic Aliases a client may set. Spec: MQTT 5.0 section 3.2.2.3.8.
+    /// Maximum Topic Aliases from a client. Spec: MQTT 5.0 section 3.2.2.3.8.
     pub topic_alias_maximum: u16,
-    /// Topic Aliases that the broker sets for a client, or fewer if the client takes fewer; 0 for
-    /// none. Spec: MQTT 5.0 section 3.1.2.11.5.
+    /// Maximum Topic Aliases sent to a client, capped by the client's limit; 0 disables them. Spec:
+    /// MQTT 5.0 section 3.1.2.11.5.
     #[serde(skip_serializing_if = "is_u16::<TOPIC_ALIAS_MAXIMUM_OUTBOUND>")]
     pub topic_alias_maximum_outbound: u16,
-    /// Told to clients that ask where to have answers sent: the beginning of topics, `%c` stands
-    /// for the client identifier. Their rights are those of the policy. Spec: MQTT 5.0 section 4.10.1.
+    /// The topic prefix returned to clients that request Response Information; `%c` expands to the
+    /// client ID. ACLs still apply. Spec: MQTT 5.0 section 4.10.1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub response_information: Option<String>,
-    /// Longest keep alive, in seconds; a client that asks for more, or none, is given this. 0: as
-    /// long as it asks.
+    /// Maximum Keep Alive in seconds, applied to clients that request more or none. 0: no limit.
     pub keep_alive_max_seconds: u16,
-    /// Longest Message Expiry Interval, in seconds: a message that asks for more, or has none, is
-    /// given this. 0 (default): as long as it asks, since only the publisher knows how long a
-    /// message is good for.
+    /// Maximum Message Expiry Interval in seconds, applied to messages with a longer one or none. 0
+    /// (default): no limit.
     #[serde(skip_serializing_if = "is_default")]
     pub message_expiry_max_seconds: u32,
-    /// Levels of a Topic Name or Topic Filter (`a/b` has two), at most 201, as many as Mosquitto takes.
-    /// Default 128: far above what topics have, and it bounds the work of a match.
+    /// Maximum levels in a topic or filter (`a/b` has two), which bounds matching cost. At most
+    /// 201, as in Mosquitto; default: 128.
     #[serde(skip_serializing_if = "is_u16::<TOPIC_LEVELS_DEFAULT>")]
     pub topic_levels_max: u16,
-    /// From accept until CONNECT is answered, TLS included, in seconds.
+    /// Timeout from accept to CONNACK, including the TLS handshake, in seconds.
     pub connect_timeout_seconds: u16,
-    /// Bytes waiting in memory for one client's socket; beyond, QoS 0 messages to it are dropped.
+    /// Output buffer limit per client, in bytes; above it, QoS 0 messages are dropped.
     pub output_bytes_max: u32,
-    /// Which member of a group gets a message of a Shared Subscription: `round_robin` (default:
-    /// spreads the work whatever the publishers and topics), `random`, `sticky`, `hash_client`,
-    /// `hash_topic` or `local_first`. The same on every broker of a cluster.
+    /// How a shared subscription selects a member for each message; default: `round_robin`. Must be
+    /// the same on all brokers of a cluster.
     pub shared_subscription_strategy: SharedSubscriptionStrategy,
-    /// Whether a message is sent with the QoS of the Subscription where that is higher than the one it was
-    /// published with. The specification has the lower one of both, and so has the broker by default.
+    /// Whether to deliver at the subscription's QoS even if the message's QoS is lower. By default
+    /// the lower one applies, as MQTT specifies.
     #[serde(skip_serializing_if = "is_default")]
     pub upgrade_outgoing_qos: bool,
-    /// Whose habits the broker has where the specification leaves a choice.
+    /// The behaviour where the MQTT specification allows a choice.
     #[serde(skip_serializing_if = "is_default")]
     pub profile: Profile,
 }
@@ -91,7 +87,7 @@ impl Default for Mqtt {
 }
 
 impl Mqtt {
-    /// Whether limits must fit together. Mosquitto's users set what they like.
+    /// Whether limits must be mutually consistent. Mosquitto accepts any combination.
     pub(crate) fn is_strict(&self) -> bool {
         self.profile != Profile::Mosquitto
     }
@@ -110,44 +106,43 @@ impl Mqtt {
         let Some(text) = &self.response_information else { return Ok(()) };
         let is_topic = (1..=RESPONSE_INFORMATION_BYTES_MAX).contains(&text.len())
             && !text.contains(['\0', '+', '#']);
-        let advice = "write 1 to 1024 bytes of a topic name, without wildcards";
+        let advice = "must be a topic name of 1 to 1024 bytes, without wildcards";
         well_formed(is_topic, "mqtt.response_information", text, advice)
     }
 }
 
-/// Whose habits the broker has where the specification leaves a choice.
+/// The behaviour where the MQTT specification allows a choice.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
-    /// Its own.
+    /// Dunlin's native behaviour.
     #[default]
     Dunlin,
-    /// Mosquitto's: what a client can see of an answer is as Mosquitto sends it.
+    /// Responses to clients match Mosquitto's.
     Mosquitto,
 }
 
-/// Which member of a group gets a message of a Shared Subscription; the same on every broker of a
-/// cluster. Connected members come first, whatever it is. Spec: MQTT 5.0 section 4.8.2.
+/// How a shared subscription selects a member; the same on all brokers of a cluster. Connected
+/// members are always preferred. Spec: MQTT 5.0 section 4.8.2.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum SharedSubscriptionStrategy {
-    /// One after the other, over all brokers. The default: it needs no thought about publishers or
-    /// topics to spread the work, and Mosquitto does so too.
+    /// Each member in turn, across all brokers, like Mosquitto. Spreads load regardless of
+    /// publishers and topics.
     #[default]
     RoundRobin,
-    /// Anyone.
+    /// A random member.
     Random,
     /// The same member until it leaves.
     Sticky,
-    /// By the publisher's Client Identifier: its messages go to one member as long as the members
-    /// stay.
+    /// By hash of the publisher's client ID; stable while membership is unchanged.
     HashClient,
-    /// By the Topic Name: a topic's messages go to one member as long as the members stay.
+    /// By hash of the topic; stable while membership is unchanged.
     HashTopic,
-    /// In turn among the members on the publisher's broker; if there are none, among all.
+    /// Round robin among members on the publisher's broker, or among all if it has none.
     LocalFirst,
 }

@@ -1,12 +1,12 @@
-//! Names in the file: which are legal, and the ordinal in a broker's name. Pure.
+//! Name validation, broker ordinals and spelling suggestions. Pure.
 
-/// Stands for the broker's ordinal in the paths of the peer files.
+/// Placeholder for the broker's ordinal in peer TLS paths.
 pub const ORDINAL_PLACEHOLDER: &str = "{ordinal}";
 
-/// Longest name, that of a DNS label. Source: RFC 1123 section 2.1.
+/// Maximum length of a DNS label. Source: RFC 1123 section 2.1.
 pub(crate) const NAME_LENGTH_MAX: usize = 63;
 
-/// The number that ends a broker's name after its last `-`: `fleet-2` gives 2.
+/// Returns the number after the last `-` of a broker name: 2 for `fleet-2`.
 ///
 /// `None` when there is none, or when it is written with a leading zero or sign.
 pub fn ordinal_of(broker_name: &str) -> Option<u32> {
@@ -23,14 +23,14 @@ pub(crate) fn is_label(name: &str) -> bool {
         && !name.ends_with('-')
 }
 
-/// Whether `id` may be a cluster's id: 1 to 63 ASCII letters and digits, so that its lower case
-/// is a DNS label.
+/// Whether `id` is a valid cluster ID: 1 to 63 ASCII letters and digits, so that it lower-cases to
+/// a DNS label.
 pub(crate) fn is_cluster_id(id: &str) -> bool {
     (1..=NAME_LENGTH_MAX).contains(&id.len()) && id.bytes().all(|b| b.is_ascii_alphanumeric())
 }
 
-/// Of `valid`, the word that needs the fewest edits to become `written`; `None` when none is
-/// within half its length.
+/// Returns the word in `valid` closest to `written`, if the edit distance is within half its
+/// length.
 pub fn nearest<'a>(written: &str, valid: &[&'a str]) -> Option<&'a str> {
     valid
         .iter()
@@ -40,7 +40,7 @@ pub fn nearest<'a>(written: &str, valid: &[&'a str]) -> Option<&'a str> {
         .map(|(_, candidate)| candidate)
 }
 
-/// Insertions, removals and replacements that turn `a` into `b` (Levenshtein).
+/// The Levenshtein distance between `a` and `b`.
 fn edits(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -1,4 +1,4 @@
-//! `[[tls.named_certificates]]`: more certificate chains, chosen by the client's server name. Pure.
+//! `[[tls.named_certificates]]`: additional certificate chains, selected by SNI. Pure.
 
 use std::collections::HashSet;
 use std::net::IpAddr;
@@ -14,47 +14,48 @@ use crate::validate::named;
 /// Longest DNS name, in bytes. Source: RFC 1035 section 2.3.4.
 const SERVER_NAME_BYTES_MAX: usize = 253;
 
-/// A chain that MQTT listeners show, in place of `server_certificate`, to clients that ask for one of
-/// its names.
+/// A chain that MQTT listeners present instead of `server_certificate` when the SNI name matches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NamedCertificate {
     /// The chain, as a PEM file.
     pub certificate: PathBuf,
-    /// Its private key, as a PEM file.
+    /// The private key, as a PEM file.
     pub key: PathBuf,
-    /// The names (SNI) that it is shown for; `*.` stands for one label. Empty: the DNS names in the
-    /// certificate. A checked configuration has them in lower case, without a dot at the end.
+    /// The SNI names to match, ignoring case and a trailing dot; `*.` matches one label. Empty: the
+    /// certificate's DNS names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub server_names: Vec<String>,
 }
 
-/// What is wrong with one of `server_names`.
+/// An invalid entry in `server_names`.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ServerNameError {
-    /// No client can ask for it.
+    /// Not a valid SNI name.
     #[error(
-        "{path} has {value:?}: write a DNS name, as \"mqtt.example.com\" or \"*.example.com\"; \
-         clients send no address or port as their server name"
+        "{path} has {value:?}: use a DNS name, such as \"mqtt.example.com\" or \"*.example.com\"; \
+         SNI carries no IP address or port"
     )]
     Malformed {
-        /// Where it stands.
+        /// The key's path.
         path: KeyPath,
-        /// As written.
+        /// The configured value.
         value: String,
     },
-    /// Two certificates are for one name.
-    #[error("{path} has {value:?}, as an earlier certificate has: give each name one certificate")]
+    /// Two certificates list the same name.
+    #[error(
+        "{path} has {value:?}, which an earlier certificate also lists: server names must be unique"
+    )]
     Twice {
-        /// Where it stands the second time.
+        /// The path of the duplicate.
         path: KeyPath,
         /// The name.
         value: String,
     },
 }
 
-/// Checks the entries of the table at this path, and gives their names the plain form.
+/// Validates the entries and normalises their server names.
 pub(crate) fn validate(
     table: &KeyPath,
     entries: &mut [NamedCertificate],
@@ -80,7 +81,7 @@ pub(crate) fn validate(
     Ok(())
 }
 
-/// Underscores are not in host names, but private zones have them and clients send them.
+/// Allows underscores: they are invalid in host names, but private zones use them.
 fn is_server_name(name: &str) -> bool {
     let rest = name.strip_prefix("*.").unwrap_or(name);
     name.len() <= SERVER_NAME_BYTES_MAX

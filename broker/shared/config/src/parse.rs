@@ -1,4 +1,4 @@
-//! Text -> [`RawConfig`] -> [`Config`], with errors that point at the line. Pure.
+//! Parses text into a [`RawConfig`] and a [`Config`], with line numbers in errors. Pure.
 
 use crate::config::Config;
 use crate::error::ParseError;
@@ -6,18 +6,18 @@ use crate::name::nearest;
 use crate::raw::{RawConfig, RawMetrics};
 
 impl Config {
-    /// Reads and checks the text of `broker.toml`.
+    /// Parses and validates `broker.toml`.
     ///
     /// # Errors
-    /// [`ParseError`]: where the text is wrong, or which of its values do not fit.
+    /// [`ParseError`] for invalid syntax or values.
     pub fn parse(text: &str) -> Result<Self, ParseError> {
         Self::parse_with(text, |_| None)
     }
 
-    /// As [`Config::parse`], with the few `DUNLIN_*` variables that override a key.
+    /// Like [`Config::parse`], with `DUNLIN_*` environment overrides.
     ///
     /// # Errors
-    /// [`ParseError`]: where the text is wrong, or which of its values do not fit.
+    /// [`ParseError`] for invalid syntax or values.
     pub fn parse_with(
         text: &str,
         environment: impl Fn(&str) -> Option<String>,
@@ -29,7 +29,7 @@ impl Config {
 }
 
 impl RawConfig {
-    /// Reads the text, without a look at how its values fit together.
+    /// Parses the text without validating its values.
     ///
     /// # Errors
     /// [`ParseError::Syntax`] and [`ParseError::UnknownKey`].
@@ -37,7 +37,7 @@ impl RawConfig {
         toml::from_str(text).map_err(|error| locate(text, &error))
     }
 
-    /// The text of the file. Parsing it again gives an equal value.
+    /// Serialises to TOML that parses back to an equal value.
     ///
     /// # Panics
     /// Never: every type here has a TOML form.
@@ -63,7 +63,7 @@ impl RawConfig {
             self.log.level = word("DUNLIN_LOG_LEVEL", value, "error, warn, info, debug or trace")?;
         }
         if let Some(value) = environment("DUNLIN_METRICS_ADDRESS") {
-            let expected = "an address and a port, as 127.0.0.1:9090";
+            let expected = "an address and a port, such as 127.0.0.1:9090";
             let address = scalar("DUNLIN_METRICS_ADDRESS", value, expected)?;
             let acknowledge_plaintext =
                 self.metrics.take().is_some_and(|m| m.acknowledge_plaintext);
@@ -74,7 +74,7 @@ impl RawConfig {
             metrics.acknowledge_plaintext = scalar(variable, value, "true or false")?;
         }
         if let Some(value) = environment("DUNLIN_CONSOLE_LISTEN") {
-            let expected = "an address and a port, as 127.0.0.1:8080";
+            let expected = "an address and a port, such as 127.0.0.1:8080";
             self.console.listen = Some(scalar("DUNLIN_CONSOLE_LISTEN", value, expected)?);
         }
         let variable = "DUNLIN_CONSOLE_ACKNOWLEDGE_PLAINTEXT";
@@ -104,8 +104,7 @@ fn word<T: serde::de::DeserializeOwned>(
     T::deserialize(source).map_err(|_| ParseError::Override { variable, value, expected })
 }
 
-/// Turns the parser's error into one that names line and column, and for an unknown key the
-/// nearest valid one.
+/// Adds the line and column to a TOML error, and a suggestion for an unknown key.
 fn locate(text: &str, error: &toml::de::Error) -> ParseError {
     let at = error.span().map_or(0, |span| span.start).min(text.len());
     let before = text.get(..at).unwrap_or(text);

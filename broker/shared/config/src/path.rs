@@ -1,38 +1,38 @@
-//! Where a value stands in the file. Pure.
+//! Paths to configuration keys, for error messages. Pure.
 
 use std::fmt;
 
-/// One step from a table or a list to what it holds.
+/// One segment of a key path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A key that the broker knows.
+    /// A predefined key.
     Key(&'static str),
-    /// A key that the user chose, such as the name of a header.
+    /// A user-defined key, such as a header name.
     Name(String),
-    /// An item of a list, from 0.
+    /// A 0-based list index.
     Index(usize),
-    /// The item of a list that has this name.
+    /// A list entry, identified by name.
     Entry(String),
 }
 
-/// The way to a value, such as `actions[0].sink.statement`.
+/// The path to a value, such as `actions[0].sink.statement`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyPath(Box<[Step]>);
 
 impl KeyPath {
-    /// The steps, from the outside in.
+    /// Returns the segments, outermost first.
     #[must_use]
     pub fn steps(&self) -> &[Step] {
         &self.0
     }
 
-    /// This path, and then another.
+    /// Returns this path with `below` appended.
     #[must_use]
     pub fn join(&self, below: impl Into<Self>) -> Self {
         Self([self.steps(), below.into().steps()].concat().into())
     }
 
-    /// The path as text, with each known key as `spell` writes it.
+    /// Formats the path, mapping each predefined key through `spell`.
     pub fn spelled(&self, spell: impl Fn(&'static str) -> String) -> String {
         let steps = self.0.iter().enumerate().map(|(at, step)| match step {
             Step::Key(key) if at == 0 => spell(key),
@@ -45,7 +45,7 @@ impl KeyPath {
     }
 }
 
-/// Keys with dots between them.
+/// Parses dot-separated keys.
 impl From<&'static str> for KeyPath {
     fn from(keys: &'static str) -> Self {
         Self(keys.split('.').map(Step::Key).collect())

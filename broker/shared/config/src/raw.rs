@@ -1,6 +1,6 @@
-//! The file as it is written, and the tables that only make sense together. Pure.
+//! The unvalidated form of `broker.toml`, including its interdependent tables. Pure.
 //!
-//! Scalars stand before tables in each struct so that the TOML rendering reads in one order.
+//! Scalars precede tables in each struct, to match the order of the rendered TOML.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,32 +12,32 @@ use crate::{
     PolicyPaths, RawDiscovery, RawListener, RawSource, Redirect, Retained, Rewrite, Sessions, Sys,
 };
 
-/// `broker.toml` before its relations are checked.
+/// The contents of `broker.toml`, before validation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawConfig {
-    /// Folder for identity, Raft log and state; made when it is missing.
+    /// Directory for the node identity, Raft log and state; created if missing.
     pub data_dir: PathBuf,
     /// Worker threads; 0 means one per core.
     #[serde(default)]
     pub workers: u16,
-    /// File that the number of the process is written to while it runs.
+    /// The PID file, present while the broker runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pid_file: Option<PathBuf>,
-    /// User of the system that the broker becomes once its ports are bound and its files read, where
-    /// the superuser starts it; absent: it stays who starts it.
+    /// The system user to switch to after binding ports and reading files, when started as root;
+    /// default: no change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// When an acknowledgement of QoS 1 and 2 may leave.
+    /// When QoS 1 and 2 messages are acknowledged.
     #[serde(default)]
     pub durability: Durability,
-    /// The same for the topics that a filter matches; the first rule that matches decides.
+    /// Per-topic durability overrides; the first match applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub durability_rules: Vec<DurabilityRule>,
-    /// What a broker without a quorum still serves.
+    /// The broker's behaviour without a quorum.
     #[serde(default)]
     pub partition_policy: PartitionPolicy,
-    /// Which cluster this broker belongs to; absent, with `peers` and `admin`: it stands alone.
+    /// Cluster membership. Omit it, `peers` and `admin` for a stand-alone broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<RawCluster>,
     /// Links between brokers.
@@ -46,78 +46,76 @@ pub struct RawConfig {
     /// The admin API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<RawAdmin>,
-    /// Numbers and health of a broker that stands alone.
+    /// A stand-alone broker's metrics and health endpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<RawMetrics>,
-    /// Where certificates, keys and trust anchors lie; needed in a cluster and where a listener has
-    /// TLS.
+    /// Certificate, key and CA files; required in a cluster and for TLS listeners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<RawTls>,
-    /// Who may connect and what they may do, for a broker that stands alone; in a cluster the
-    /// operator says so. May be absent where every listener has a policy of its own.
+    /// A stand-alone broker's access policy; in a cluster the operator supplies it. Optional if
+    /// every listener has its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<PolicyPaths>,
-    /// The commands that clients may publish below `$CONTROL`.
+    /// The `$CONTROL` APIs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub control: Option<crate::Control>,
-    /// The endpoint at which devices get their certificates.
+    /// The certificate enrolment endpoint for devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolment: Option<crate::Enrolment>,
-    /// The console's port, and its logins.
+    /// The console's port and login settings.
     #[serde(default, skip_serializing_if = "is_default")]
     pub console: crate::Console,
-    /// Where clients connect.
+    /// Client listeners.
     pub listeners: Vec<RawListener>,
-    /// Sources of identity, asked in this order after the broker's own users.
+    /// Identity providers, queried in order after the built-in users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub authentication: Vec<RawSource>,
-    /// Limits of a packet and of a Network Connection.
+    /// Packet and connection limits.
     #[serde(default)]
     pub mqtt: Mqtt,
-    /// Limits of a Session.
+    /// Session limits.
     #[serde(default)]
     pub sessions: Sessions,
-    /// Limits of the store of retained messages.
+    /// Retained message limits.
     #[serde(default)]
     pub retained: Retained,
-    /// Limits of the whole process. An older broker doesn't know the table, so it is written only
-    /// where it says something; as all that came later.
+    /// Process-wide limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: Limits,
-    /// What the broker says of itself under `$SYS`.
+    /// Broker statistics under `$SYS`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sys: Sys,
-    /// Other topics in place of those that clients name.
+    /// Topic rewrites.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rewrites: Vec<Rewrite>,
-    /// Subscriptions that every client is given.
+    /// Subscriptions added to every client.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub auto_subscriptions: Vec<AutoSubscription>,
-    /// Messages that are published later.
+    /// Delayed messages.
     #[serde(default, skip_serializing_if = "is_default")]
     pub delayed: Delayed,
-    /// Where clients are sent that this broker does not keep.
+    /// Client redirection to another server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub redirect: Redirect,
-    /// What is logged, and how.
+    /// Logging settings.
     #[serde(default)]
     pub log: Log,
-    /// The sinks of a broker that stands alone.
+    /// Sinks; stand-alone brokers only.
     #[serde(default, rename = "sink", skip_serializing_if = "Vec::is_empty")]
     pub sinks: Vec<crate::SinkSpec>,
-    /// The rules of a broker that stands alone.
+    /// Rules; stand-alone brokers only.
     #[serde(default, rename = "rule", skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<crate::RuleSpec>,
-    /// The bridges of a broker that stands alone.
+    /// Bridges; stand-alone brokers only.
     #[serde(default, rename = "bridge", skip_serializing_if = "Vec::is_empty")]
     pub bridges: Vec<crate::BridgeSpec>,
-    /// The schemas of a broker that stands alone.
+    /// Schemas; stand-alone brokers only.
     #[serde(default, rename = "schema", skip_serializing_if = "Vec::is_empty")]
     pub schemas: Vec<crate::SchemaSpec>,
-    /// The extensions of a broker that stands alone.
+    /// Extensions; stand-alone brokers only.
     #[serde(default, rename = "extension", skip_serializing_if = "Vec::is_empty")]
     pub extensions: Vec<crate::ExtensionSpec>,
-    /// The streams of a broker that stands alone.
+    /// Streams; stand-alone brokers only.
     #[serde(default, rename = "stream", skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<crate::StreamSpec>,
 }
@@ -126,12 +124,12 @@ pub struct RawConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawCluster {
-    /// The cluster's name, as users know it.
+    /// The user-visible cluster name.
     pub name: String,
-    /// Issued once by the operator; a broker whose data folder holds another one does not start.
+    /// The cluster ID, issued once by the operator. It must match the data directory's.
     pub id: String,
-    /// The cluster's feature level is not raised above this, so that its brokers can go back to a
-    /// version that knows no higher one; absent: it is raised once every broker knows the next one.
+    /// Caps the feature level, to allow a rollback to an older version. If unset, the level rises
+    /// once all brokers support the next.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feature_level_max: Option<u16>,
 }
@@ -142,7 +140,7 @@ pub struct RawCluster {
 pub struct RawPeers {
     /// Address and port for links from other brokers.
     pub listen: SocketAddr,
-    /// How the other brokers are found.
+    /// Peer discovery settings.
     pub discovery: RawDiscovery,
 }
 
@@ -152,79 +150,77 @@ pub struct RawPeers {
 pub struct RawAdmin {
     /// Address and port of the admin API.
     pub listen: SocketAddr,
-    /// Whether `/metrics` needs the role viewer. It is open otherwise.
+    /// Whether `/metrics` requires the viewer role. Otherwise it is unauthenticated.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub metrics_need_viewer: bool,
 }
 
-/// `[metrics]`: `/metrics`, `/healthz` and `/readyz` of a broker that stands alone, over plain HTTP.
+/// `[metrics]`: a stand-alone broker's `/metrics`, `/healthz` and `/readyz`, over plain HTTP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawMetrics {
-    /// Address and port; port 0 takes a free one, which is then logged.
+    /// The listen address; port 0 selects a free port and logs it.
     pub address: SocketAddr,
-    /// Must be `true` on an address that other machines reach: everybody there reads the numbers.
+    /// Must be `true` for a non-loopback address, which exposes metrics without authentication.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub acknowledge_plaintext: bool,
 }
 
-/// `[tls]`: PEM files. `{ordinal}` in the peer paths stands for the number that ends the
-/// broker's name, so that one file serves every broker of a cluster.
+/// `[tls]`: PEM files. In peer paths, `{ordinal}` expands to the number at the end of the broker's
+/// name, so all brokers can share one configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawTls {
     /// Certificate chain of MQTT listeners and of the admin API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_certificate: Option<PathBuf>,
-    /// Its private key.
+    /// The certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_key: Option<PathBuf>,
-    /// Certificate chain of links between brokers; needed in a cluster, and only there.
+    /// Certificate chain for peer links. Clusters only; required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_certificate: Option<PathBuf>,
-    /// Its private key.
+    /// The certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_key: Option<PathBuf>,
-    /// Trust anchor of other brokers' certificates.
+    /// CA certificate for verifying peers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_ca: Option<PathBuf>,
-    /// Trust anchor of the admin API's callers; needed in a cluster, and only there.
+    /// CA certificate for admin API clients. Clusters only; required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_ca: Option<PathBuf>,
-    /// Trust anchors of MQTT clients' certificates; needed where a listener asks for them. A file, or a
-    /// folder of files, whatever their names.
+    /// CA certificates for verifying MQTT clients; required if a listener requests client
+    /// certificates. A file, or a directory whose files are all read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<PathBuf>,
-    /// A folder with more of them.
+    /// A directory of additional client CA certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca_folder: Option<PathBuf>,
-    /// Revocation lists of the authorities that issue clients' certificates. With them a certificate
-    /// whose issuer has no list here, or only one that is out of date, is refused too.
+    /// CRLs of the client CAs. If set, a certificate is also rejected when its issuer's CRL is
+    /// missing or stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_crl: Option<PathBuf>,
-    /// Their lists by URL, what a stale list means, and their OCSP responder.
+    /// CRL download, stale CRL and OCSP settings for client CAs.
     #[serde(default, skip_serializing_if = "crate::raw::is_default")]
     pub client_revocation: crate::RevocationChecks,
-    /// Where the OCSP responses for the server's certificates come from; absent: none is stapled.
+    /// OCSP stapling for server certificates; default: disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ocsp_stapling: Option<crate::OcspStapling>,
-    /// Files and folders in which the intermediates are looked for that `server_certificate` leaves
-    /// out.
+    /// Files and directories searched for intermediates missing from `server_certificate`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub server_issuers: Vec<PathBuf>,
-    /// Clients with TLS 1.2 are refused too.
+    /// Whether to require TLS 1.3.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls13_only: bool,
-    /// Clients' certificates are taken although they have run out, or do not hold yet: for devices
-    /// that can't be given new ones.
+    /// Accepts expired and not yet valid client certificates, for devices that cannot renew.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub client_dates_ignored: bool,
-    /// More chains, for MQTT clients that ask for certain server names.
+    /// Additional certificate chains, selected by SNI.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub named_certificates: Vec<crate::NamedCertificate>,
 }
 
-/// The keys of a table, also those that are left out while they have their default.
+/// Returns all keys of a table, including those not serialised at their default.
 #[must_use]
 pub fn keys_of<T: schemars::JsonSchema>() -> Vec<String> {
     let schema = schemars::schema_for!(T);
@@ -232,7 +228,7 @@ pub fn keys_of<T: schemars::JsonSchema>() -> Vec<String> {
     keys.into_iter().flat_map(|keys| keys.keys().cloned()).collect()
 }
 
-// An older broker refuses a key that it doesn't know. These leave a key out while it has its default.
+// Older brokers reject unknown keys, so these helpers omit keys that have their default.
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()

@@ -1,15 +1,15 @@
-//! `[peers.discovery]` as it is written. Pure.
+//! The unvalidated form of `[peers.discovery]`. Pure.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// `[peers.discovery]`: exactly one of them.
+/// `[peers.discovery]`: exactly one discovery method.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
 pub enum RawDiscovery {
-    /// `[[peers.discovery.static]]`: every broker by name; this broker's own entry is ignored.
+    /// `[[peers.discovery.static]]`: a fixed list of brokers; each ignores its own entry.
     Static(Vec<StaticPeer>),
     /// `[peers.discovery.dns]`: the A and AAAA records of one name.
     Dns(RawDnsPeers),
@@ -17,7 +17,7 @@ pub enum RawDiscovery {
     Srv(SrvPeers),
     /// `[peers.discovery.kubernetes]`: the EndpointSlices of a Service.
     Kubernetes(RawKubernetesPeers),
-    /// `[peers.discovery.etcd]`: what the brokers register in etcd.
+    /// `[peers.discovery.etcd]`: brokers register themselves in etcd.
     Etcd(RawEtcdPeers),
 }
 
@@ -47,12 +47,12 @@ pub struct RawDnsPeers {
 pub struct SrvPeers {
     /// The name whose SRV records give each broker's host and peer port.
     pub name: String,
-    /// The DNS servers to ask, as `ip:port`; absent: those of `/etc/resolv.conf`.
+    /// DNS servers, as `ip:port`; default: from `/etc/resolv.conf`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nameservers: Vec<SocketAddr>,
 }
 
-/// `[peers.discovery.kubernetes]`. What a Pod has mounted need not be written.
+/// `[peers.discovery.kubernetes]`. Optional keys default to the in-cluster configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawKubernetesPeers {
@@ -60,16 +60,16 @@ pub struct RawKubernetesPeers {
     pub service: String,
     /// Port of the peers' listeners.
     pub port: u16,
-    /// Namespace of the Service; absent: the Pod's own.
+    /// Namespace of the Service; default: the Pod's own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// URL of the API server; absent: that of the Pod's cluster.
+    /// The API server URL; default: the in-cluster address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
-    /// File with the token, read anew at each call; absent: the Pod's service account.
+    /// The token file, re-read for each request; default: the Pod's service account token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
-    /// Trust anchors of the API server; absent: those of the Pod's service account.
+    /// The API server's CA certificates; default: from the Pod's service account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
 }
@@ -78,32 +78,31 @@ pub struct RawKubernetesPeers {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RawEtcdPeers {
-    /// URLs of its members, tried one after the other.
+    /// The etcd endpoint URLs, tried in order.
     pub endpoints: Vec<String>,
-    /// What the keys begin with; absent: `/dunlin/`, the name of the cluster and `/brokers/`.
+    /// The key prefix; default: `/dunlin/CLUSTER_NAME/brokers/`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prefix: Option<String>,
-    /// `host:port` by which the others reach this broker, `{name}` stands for its name; absent:
-    /// `peers.listen`, if that is an address that others can use.
+    /// The `host:port` advertised to peers; `{name}` expands to the broker's name. Default:
+    /// `peers.listen`, if peers can connect to that address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advertise: Option<String>,
-    /// Seconds after which a broker that says nothing is no longer found, 5 to 3,600. Default 30: a
-    /// restart takes less.
+    /// The TTL of a broker's registration, 5 to 3,600; default: 30, which outlasts a restart.
     #[serde(default = "lease_seconds")]
     pub lease_seconds: u32,
-    /// Trust anchors of etcd; needed with `https`.
+    /// CA certificates for etcd; required with `https`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// Certificate that is shown to etcd.
+    /// The client certificate for etcd.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_file: Option<PathBuf>,
-    /// Its private key.
+    /// The certificate's private key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_file: Option<PathBuf>,
-    /// etcd's user.
+    /// The etcd username.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// File with the user's password, read anew at each login.
+    /// The password file, re-read for each login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
 }

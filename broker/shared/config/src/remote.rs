@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 
-/// A secret value: `"text"` or `{ file = "path" }`. `Debug` never shows the text.
+/// A secret value: `"text"` or `{ file = "path" }`. It is redacted in debug output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(untagged, deny_unknown_fields, expecting = "expected \"text\" or { file = \"path\" }")]
 pub enum Secret {
     /// The value itself.
     Text(String),
-    /// A file that holds the value. A change of the file needs no restart.
+    /// A file that contains the value. Changes apply without a restart.
     File {
         /// The path. A final line break in the file is not part of the value.
         file: PathBuf,
@@ -36,35 +36,35 @@ impl From<&str> for Secret {
     }
 }
 
-/// TLS towards a server.
+/// TLS settings for an outgoing connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RemoteTls {
     /// How the server is verified.
     #[serde(skip_serializing_if = "is_default")]
     pub mode: TlsMode,
-    /// Trust anchors in PEM; absent: those of the system.
+    /// CA certificates in PEM; default: the system trust store.
     pub ca_file: Option<PathBuf>,
     /// The broker's client certificate in PEM, with `key_file`.
     pub certificate_file: Option<PathBuf>,
-    /// The key of that certificate in PEM.
+    /// The client certificate's private key in PEM.
     pub key_file: Option<PathBuf>,
 }
 
-/// How a server is verified. The names are those of PostgreSQL's `sslmode`.
+/// The server verification mode, named after PostgreSQL's `sslmode`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum TlsMode {
-    /// TLS with a trusted certificate for the server's name.
+    /// Verifies the certificate chain and the host name.
     #[default]
     VerifyFull,
-    /// TLS with a trusted certificate for any name.
+    /// Verifies the certificate chain only.
     VerifyCa,
-    /// TLS with any certificate.
+    /// TLS without certificate verification.
     Require,
-    /// No TLS. A URL with `https` or `ldaps` still has TLS, fully verified.
+    /// No TLS, except that `https` and `ldaps` URLs still use fully verified TLS.
     Disable,
 }
 
@@ -79,7 +79,7 @@ pub fn host_and_port(address: &str, default_port: u16) -> Option<(&str, u16)> {
     (is_host && !host.is_empty() && port > 0).then_some((host, port))
 }
 
-/// The scheme and the host of a URL; `None` if it is malformed or holds credentials.
+/// Returns a URL's scheme and host; `None` if it is malformed or contains credentials.
 pub(crate) fn scheme_and_host(url: &str) -> Option<(&str, &str)> {
     let (scheme, rest) = url.split_once("://")?;
     let (host, _) = host_and_port(rest.split(['/', '?']).next()?, 1)?;

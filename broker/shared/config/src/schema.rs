@@ -1,4 +1,4 @@
-//! `[[schema]]`. The same type is the body of its record. Pure.
+//! `[[schema]]`: payload schema settings, also stored in records. Pure.
 //!
 //! `broker-schema` compiles the definitions, the SQL and the templates.
 
@@ -9,37 +9,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 
-/// What the payloads of some topics must look like.
+/// A payload schema for a set of topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SchemaSpec {
     /// Unique among schemas: 1 to 400 bytes without `+`, `#` and control characters.
     pub name: String,
-    /// Up to 64 topic filters whose messages are checked. Without any, only rules use the schema.
+    /// Up to 64 topic filters to validate. If empty, only rules use the schema.
     pub topics: Vec<String>,
-    /// Up to 32 versions. A message passes if it fits any active one. Without any, every payload fits.
+    /// Up to 32 versions. A message must match an active one. If empty, all payloads are valid.
     pub versions: Vec<SchemaVersion>,
-    /// What a new version must keep.
+    /// The compatibility required of new versions.
     pub compatibility: Compatibility,
-    /// What becomes of a message that fails.
+    /// Handling of invalid messages.
     pub on_failure: OnFailure,
-    /// A `SELECT` without `FROM`, which changes each message that passes.
+    /// A `SELECT` without `FROM` that transforms each valid message.
     pub transform: Option<String>,
-    /// The checks of a connection.
+    /// Per-connection publishing checks.
     pub behaviour: Behaviour,
 }
 
-/// One version. It has exactly one format.
+/// A schema version, in exactly one format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SchemaVersion {
-    /// Its number, from 1.
+    /// The version number, from 1.
     pub version: u32,
-    /// Whether messages no longer pass by it. Later versions are still compared with it.
+    /// Excludes the version from message validation, but not from compatibility checks.
     pub retired: bool,
-    /// A JSON Schema of the drafts 4 to 2020-12, in JSON or YAML.
+    /// A JSON Schema (draft 4 to 2020-12), in JSON or YAML.
     pub json_schema: Option<SchemaText>,
-    /// A message of Protocol Buffers.
+    /// A Protocol Buffers message type.
     pub protobuf: Option<ProtobufSchema>,
     /// An Avro schema, in JSON or YAML.
     pub avro: Option<SchemaText>,
@@ -53,50 +53,50 @@ pub struct SchemaVersion {
 pub struct SchemaText {
     /// The definition.
     pub source: String,
-    /// The file with the definition. The broker reads it into `source`, so no record has this key.
+    /// A file to load into `source`. Only valid in `broker.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub file: Option<String>,
 }
 
-/// A message of Protocol Buffers 2 or 3, from `source`, `file` or `descriptor_set`.
+/// A Protocol Buffers 2 or 3 message type, from `source`, `file` or `descriptor_set`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProtobufSchema {
-    /// The message's name. It may be left out if the file declares only one.
+    /// The message type; optional if the file declares only one.
     pub message: String,
     /// The text of a `.proto` file.
     pub source: String,
-    /// The texts of the files that it imports, by their names. Google's well-known types need none.
+    /// The contents of imported files, by name. Google's well-known types are built in.
     pub imports: BTreeMap<String, String>,
-    /// A descriptor set in Base64, as `protoc --include_imports --descriptor_set_out` writes it.
+    /// A Base64 descriptor set from `protoc --include_imports --descriptor_set_out`.
     pub descriptor_set: String,
-    /// A `.proto` file with its imports beside it, or a descriptor set. No record has this key.
+    /// A `.proto` file with its imports alongside, or a descriptor set. Only in `broker.toml`.
     #[serde(skip_serializing_if = "is_default")]
     pub file: Option<String>,
-    /// Whether fields pass that the message doesn't declare.
+    /// Whether undeclared fields are accepted.
     pub allow_unknown_fields: bool,
 }
 
-/// The payloads of Sparkplug B.
+/// Sparkplug B payloads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SparkplugSchema {}
 
-/// What a version must keep of the one before it. A transitive level covers all earlier versions.
+/// Required compatibility with the previous version, or with all earlier ones if transitive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Compatibility {
-    /// Nothing.
+    /// No compatibility check.
     #[serde(alias = "None")]
     None,
-    /// It reads what the earlier version wrote.
+    /// The new version can read the previous version's data.
     #[default]
     #[serde(alias = "Backward")]
     Backward,
-    /// The earlier version reads what it writes.
+    /// The previous version can read the new version's data.
     #[serde(alias = "Forward")]
     Forward,
-    /// Both.
+    /// Both backward and forward.
     #[serde(alias = "Full")]
     Full,
     /// As `backward`, for all earlier versions.
@@ -110,45 +110,45 @@ pub enum Compatibility {
     FullTransitive,
 }
 
-/// What becomes of a message that fails.
+/// Handling of invalid messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct OnFailure {
-    /// The outcome.
+    /// The action for an invalid message.
     pub action: FailureAction,
-    /// Where `divert` publishes it. `${topic}`, `${clientid}` and `${username}` are replaced.
+    /// The topic for `divert`. `${topic}`, `${clientid}` and `${username}` are expanded.
     pub topic: Option<String>,
 }
 
-/// The outcome of a message that fails.
+/// The action for an invalid message.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum FailureAction {
-    /// It is delivered with the reason as a user property, and kept for review.
+    /// Delivers the message with the reason as a user property, and stores it for review.
     #[serde(alias = "Flag")]
     Flag,
-    /// It goes to another topic, with the reason as a user property.
+    /// Publishes the message to another topic, with the reason as a user property.
     #[serde(alias = "Divert")]
     Divert,
-    /// Nobody gets it, and its publisher learns why.
+    /// Rejects the message and reports the reason to the publisher.
     #[default]
     #[serde(alias = "Refuse")]
     Refuse,
-    /// Nobody gets it, and its publisher's connection is closed.
+    /// Rejects the message and disconnects the publisher.
     #[serde(alias = "Disconnect")]
     Disconnect,
 }
 
-/// The checks of what one connection publishes to the schema's topics.
+/// Per-connection checks of publishing to the schema's topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Behaviour {
-    /// Whether a message fails that has the topic and payload of the one before it.
+    /// Whether a message is invalid if it repeats the previous topic and payload.
     pub forbid_repeats: bool,
-    /// A connection that ends with fewer messages counts as a failure.
+    /// Minimum messages per connection; closing with fewer counts as a failure.
     pub messages_min: Option<u64>,
-    /// Every message after so many fails.
+    /// Maximum messages per connection; further messages are invalid.
     pub messages_max: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! `[[stream]]`, and the stream of a rule. The same type is the body of a stream's record. Pure.
+//! `[[stream]]` settings, also stored in records, and a rule's stream input. Pure.
 
 use std::collections::BTreeSet;
 
@@ -13,63 +13,63 @@ const BYTES_MIN: u64 = 64 << 10;
 const BYTES_MAX: u64 = 1 << 50;
 const AGE_SECONDS_MAX: u64 = 100 * 365 * 86_400;
 
-/// A stream: the messages of some topics in one order, which clients can read again.
+/// A stream: an ordered, replayable log of the messages on a set of topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StreamSpec {
     /// Unique among streams: 1 to 253 bytes without `/`, `+`, `#` and control characters.
     pub name: String,
-    /// The filters of the topics that it keeps; 1 to 64.
+    /// 1 to 64 topic filters whose messages are stored.
     pub topics: Vec<String>,
-    /// How much it keeps.
+    /// Retention limits.
     pub retention: StreamRetention,
-    /// What happens at `retention.bytes`.
+    /// The action when `retention.bytes` is reached.
     pub when_full: StreamWhenFull,
-    /// Groups that exist before their first member; at most 64.
+    /// Up to 64 consumer groups to create in advance.
     #[serde(skip_serializing_if = "is_default")]
     pub groups: Vec<StreamGroup>,
 }
 
-/// How much a stream keeps.
+/// A stream's retention limits.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(default, deny_unknown_fields)]
 pub struct StreamRetention {
-    /// How long a message is kept, at least 1; absent: no limit.
+    /// Maximum message age, at least 1; default: no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_seconds: Option<u64>,
-    /// Most bytes on each broker, at least 65,536; required.
+    /// Maximum bytes per broker, at least 65,536; required.
     pub bytes: u64,
 }
 
-/// What a full stream does with a new message.
+/// How a full stream handles a new message.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum StreamWhenFull {
-    /// It drops its oldest messages.
+    /// Drops the oldest messages.
     #[default]
     #[serde(alias = "DropOldest")]
     DropOldest,
-    /// It refuses the publisher.
+    /// Rejects the new message.
     #[serde(alias = "Refuse")]
     Refuse,
 }
 
-/// A group of readers that share a stream's messages.
+/// A consumer group, whose members share a stream's messages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StreamGroup {
     /// The `GROUP` of `$share/GROUP/$stream/NAME/FILTER`.
     pub name: String,
-    /// Where a new group begins: `first` (default), `new`, an age such as `-15m`, a time, or after
-    /// an identifier.
+    /// A new group's start position: `first` (default), `new`, an age such as `-15m`, a time, or a
+    /// message ID (exclusive).
     pub start: String,
     /// How long a member has to acknowledge a message, 1 to 86,400; default: 30.
     pub ack_timeout_seconds: u32,
-    /// How often a message is handed out before the group gives up on it, 1 to 1,000; default: 5.
+    /// Maximum delivery attempts per message, 1 to 1,000; default: 5.
     pub tries_max: u32,
 }
 
@@ -90,7 +90,7 @@ impl StreamGroup {
     /// The default of `tries_max`.
     pub const TRIES_MAX: u32 = 5;
 
-    /// The start of a valid group.
+    /// Returns the start position of a validated group.
     #[must_use]
     pub fn start(&self) -> Start {
         self.start.parse().unwrap_or(Start::First)
@@ -101,10 +101,10 @@ impl StreamGroup {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleStream {
-    /// The stream. It must keep all topics of the query.
+    /// The stream name. The stream must cover all topics of the query.
     pub name: String,
-    /// Where the rule begins: `first` (default), `new`, an age such as `-15m`, a time, or after an
-    /// identifier.
+    /// The start position: `first` (default), `new`, an age such as `-15m`, a time, or a message ID
+    /// (exclusive).
     pub start: String,
 }
 
@@ -115,7 +115,7 @@ impl Default for RuleStream {
 }
 
 impl RuleStream {
-    /// The start of a valid rule.
+    /// Returns the start position of a validated rule.
     #[must_use]
     pub fn start(&self) -> Start {
         self.start.parse().unwrap_or(Start::First)
@@ -128,24 +128,24 @@ impl RuleStream {
 }
 
 impl StreamSpec {
-    /// Checks every key.
+    /// Validates every key.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
         self.check(&Table::default()).map_err(|mistake| mistake.of("stream", &self.name))
     }
 
     fn check(&self, table: &Table) -> Checked {
         table.level_name(&self.name)?;
-        let advice = "give the topic filters whose messages are kept, such as line/#";
+        let advice = "specify the topic filters to store, such as line/#";
         table.need(!self.topics.is_empty(), "topics", advice)?;
-        table.filters("topics", &self.topics, "a stream keeps what clients publish")?;
+        table.filters("topics", &self.topics, "a stream stores messages that clients publish")?;
         let is_address = |filter: &String| filter.starts_with("$stream/");
-        let advice = "give the topics that clients publish to; $stream/ is for readers";
+        let advice = "specify the topics that clients publish to; $stream/ is for readers";
         table.need(!self.topics.iter().any(is_address), "topics", advice)?;
         let StreamRetention { age_seconds, bytes } = self.retention;
-        let advice = "give the room that it may take on each broker, from 64 KiB to 1 PiB";
+        let advice = "specify the storage limit per broker, from 64 KiB to 1 PiB";
         table.need((BYTES_MIN..=BYTES_MAX).contains(&bytes), "retention.bytes", advice)?;
         let is_age = age_seconds.is_none_or(|age| (1..=AGE_SECONDS_MAX).contains(&age));
         let advice = "use one second to 100 years, or remove it to keep messages of any age";
@@ -153,13 +153,13 @@ impl StreamSpec {
         table.need(
             self.groups.len() <= GROUPS_MAX,
             "groups",
-            &format!("give at most {GROUPS_MAX}"),
+            &format!("must have at most {GROUPS_MAX} entries"),
         )?;
         let mut names = BTreeSet::new();
         for (index, group) in self.groups.iter().enumerate() {
             let table = table.item("groups", index);
             table.level_name(&group.name)?;
-            table.need(names.insert(&group.name), "name", "give each its own name")?;
+            table.need(names.insert(&group.name), "name", "must be unique")?;
             table.start(&group.start)?;
             let is_timeout = (1..=86_400).contains(&group.ack_timeout_seconds);
             table.need(is_timeout, "ack_timeout_seconds", "use one second to 24 hours")?;

@@ -1,53 +1,52 @@
-//! How a reader names a stream and its start: `[$share/GROUP/]$stream/NAME[/@START[,wrap]][/FILTER]`.
-//! Pure.
+//! Parser for stream subscriptions: `[$share/GROUP/]$stream/NAME[/@START[,wrap]][/FILTER]`. Pure.
 
 use std::str::FromStr;
 
-/// The User Property of SUBSCRIBE that gives a start, as in EMQX.
+/// The SUBSCRIBE User Property that sets the start position, as in EMQX.
 pub const OFFSET_PROPERTY: &str = "stream-offset";
-/// The longest name of a stream or a group. A name of Kubernetes fits.
+/// Maximum length of a stream or group name; enough for a Kubernetes name.
 pub const NAME_BYTES_MAX: usize = 253;
 /// How far a reader's clock may be ahead of the broker's.
 const AHEAD_MILLIS_MAX: u64 = 60_000;
 
-/// Why an address or a start is refused. No message repeats the reader's text.
+/// An invalid stream address or start position. Messages never echo client input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// The level after `$stream` is no name.
-    #[error("name one stream, as in $stream/NAME/@first/#")]
+    /// The level after `$stream` is not a valid name.
+    #[error("specify one stream, as in $stream/NAME/@first/#")]
     Stream,
-    /// The level after `$share` is no name.
+    /// The level after `$share` is not a valid name.
     #[error(
-        "name the group with 1 to {NAME_BYTES_MAX} bytes, without /, +, # and control characters"
+        "a group name must be 1 to {NAME_BYTES_MAX} bytes, without /, +, # or control characters"
     )]
     Group,
-    /// The start has none of the forms.
+    /// The start position has an unknown format.
     #[error(
-        "start at first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or after \
-         a message's identifier"
+        "start at first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or after a \
+         message ID"
     )]
     Start,
-    /// The start begins with `-`, and is no age.
+    /// The start position begins with `-` but is not a valid age.
     #[error("write an age as whole numbers with d, h, m, s or ms, such as -15m or -1h30m")]
     Age,
-    /// The start begins as a date, and is no time.
+    /// The start position resembles a date but is not a valid timestamp.
     #[error("write a valid date with time and zone, such as 2026-12-01T08:00:00Z")]
     Time,
-    /// The start has not come yet.
-    #[error("the start lies in the future; give a past time or identifier, or new")]
+    /// The start position is in the future.
+    #[error("the start is in the future; use a past time or message ID, or new")]
     Future,
-    /// The number is a recent time in a coarser unit.
-    #[error("the number looks like Unix seconds or milliseconds; give microseconds, 16 digits")]
+    /// The number looks like a recent timestamp in seconds or milliseconds.
+    #[error("the number looks like Unix seconds or milliseconds; use microseconds, 16 digits")]
     Unit,
-    /// Something but `wrap` follows the comma.
-    #[error("the only option of a start is wrap, as in @first,wrap")]
+    /// An option other than `wrap` follows the comma.
+    #[error("the only option is wrap, as in @first,wrap")]
     Option,
     /// Nothing follows the last slash.
-    #[error("give a topic filter after the last slash, such as #")]
+    #[error("add a topic filter after the last slash, such as #")]
     Filter,
 }
 
-/// Where a reader begins. A message's identifier is its time of arrival in Unix microseconds.
+/// A reader's start position. A message ID is the arrival time in Unix microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// `first` or `earliest`: at the oldest message.
@@ -56,21 +55,21 @@ pub enum Start {
     New,
     /// `-15m`: this many milliseconds ago.
     Ago(u64),
-    /// At this identifier or the next higher one. A time means itself, and a number the one after it.
+    /// At or after this ID. A timestamp parses inclusively, a message ID exclusively.
     From(u64),
 }
 
 impl Start {
-    /// Reads a value of [`OFFSET_PROPERTY`]. A number is a time there, and includes its own message.
+    /// Parses an [`OFFSET_PROPERTY`] value, in which a number is an inclusive timestamp.
     ///
     /// # Errors
-    /// The value is no start.
+    /// The value is not a valid start position.
     pub fn of_offset(value: &str) -> Result<Self, AddressError> {
         number(value).map_or_else(|| value.parse(), |micros| Ok(Self::From(micros)))
     }
 
-    /// The least identifier that a reader gets who begins at `now`, in Unix milliseconds. It is
-    /// `None` for [`Self::New`], which depends on the stream.
+    /// Returns the lowest message ID for a reader that starts at `now` (Unix milliseconds). `None`
+    /// for [`Self::New`], which depends on the stream.
     #[must_use]
     pub const fn least_id(self, now: u64) -> Option<u64> {
         match self {
@@ -81,10 +80,10 @@ impl Start {
         }
     }
 
-    /// The start, if it has come at `now`, in Unix milliseconds.
+    /// Validates the position against `now`, in Unix milliseconds.
     ///
     /// # Errors
-    /// It lies more than a minute ahead, or has the wrong unit.
+    /// It is more than a minute in the future, or has the wrong unit.
     pub fn reached_at(self, now: u64) -> Result<Self, AddressError> {
         let is_recent = |millis: u64| millis.abs_diff(now) < now / 2;
         match self {
@@ -135,7 +134,7 @@ fn millis(mut age: &str) -> Option<u64> {
     }
 }
 
-/// Whether a stream or a group can have this name: it is one level of a topic.
+/// Whether `name` is a valid stream or group name: a single topic level.
 pub(crate) fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
         && !name.contains(|c: char| c.is_control() || matches!(c, '/' | '+' | '#'))
@@ -144,28 +143,28 @@ pub(crate) fn is_name(name: &str) -> bool {
 /// A Topic Filter that reads a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamAddress<'a> {
-    /// The group that shares the messages.
+    /// The consumer group.
     pub group: Option<&'a str>,
     /// The stream's name.
     pub stream: &'a str,
-    /// The start after `@`.
+    /// The start position after `@`.
     pub start: Option<Start>,
-    /// Whether each topic is sent behind `prefix` and a slash.
+    /// Whether delivered topics are prefixed with `prefix` and a slash.
     pub wrap: bool,
-    /// `$stream/NAME` and the start's level, as written.
+    /// `$stream/NAME` and the start position, verbatim.
     pub prefix: &'a str,
     /// The filter of the messages, `#` by default. The caller checks its wildcards.
     pub filter: &'a str,
 }
 
 impl<'a> StreamAddress<'a> {
-    /// Reads a subscription's filter. It gives `None` for one that isn't below `$stream/`.
+    /// Parses a topic filter. Returns `None` unless it is under `$stream/`.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Result<Self, AddressError>> {
         split(text).map(|(group, address)| Self::read(group, address))
     }
 
-    /// Whether the filter is below `$stream/` and has a start's level, valid or not.
+    /// Whether the filter is under `$stream/` and has a start position, valid or not.
     #[must_use]
     pub fn has_start(text: &str) -> bool {
         let level = split(text).and_then(|(_, address)| address.split('/').nth(2));
@@ -195,7 +194,7 @@ impl<'a> StreamAddress<'a> {
     }
 }
 
-/// The group, and the text from `$stream/` on.
+/// Splits off the group from the part that starts with `$stream/`.
 fn split(text: &str) -> Option<(Option<&str>, &str)> {
     let (group, address) = match text.strip_prefix("$share/") {
         Some(rest) => rest.split_once('/').map(|(group, address)| (Some(group), address))?,

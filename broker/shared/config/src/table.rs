@@ -1,6 +1,6 @@
-//! The checks that sources of identity, rules, sinks and bridges share, and their errors. Pure.
+//! Validation helpers and errors shared by identity providers and integrations. Pure.
 //!
-//! These errors hold no value, because that might be a secret.
+//! The errors never include the value, which might be a secret.
 
 use std::fmt;
 
@@ -11,44 +11,46 @@ use crate::topics::wildcards;
 
 pub(crate) const ADDRESSES_MAX: usize = 16;
 const FILTERS_MAX: usize = 64;
-/// No message that a schema or an extension sees has such a first level.
+/// First topic levels that never reach a schema or an extension.
 const RESERVED_ROOTS: [&str; 7] =
     ["$share", "$queue", "$exclusive", "$delayed", "$events", "$SYS", "$CONTROL"];
 
-/// Why a key must change.
+/// The reason that a key is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A rule's query can't be read: where, and why.
+    /// A rule's SQL is invalid: position and cause.
     Sql(String),
-    /// An action names this sink, and there is none.
+    /// An action refers to a missing sink.
     NoSink(String),
-    /// An action names this bridge, and there is none.
+    /// An action refers to a missing bridge.
     NoBridge(String),
-    /// A rule reads this stream, and there is none.
+    /// A rule refers to a missing stream.
     NoStream(String),
     /// A URL has credentials, or lacks TLS.
     UnsafeUrl,
-    /// An address has TLS, but the mode turns it off.
+    /// An address requires TLS, but the mode disables it.
     TlsDisabled,
-    /// Any other value, with the change to make.
+    /// Any other invalid value, with a suggested fix.
     Value(String),
 }
 
 impl Cause {
-    /// The change to make. `disable` is how the reader writes the mode that turns TLS off.
+    /// Returns the suggested fix. `disable` is the user's spelling of the mode that disables TLS.
     #[must_use]
     pub fn advice(&self, disable: &str) -> String {
         match self {
             Self::Sql(advice) | Self::Value(advice) => advice.clone(),
-            Self::NoSink(name) => format!("there is no sink {name:?}: create it, or name another"),
+            Self::NoSink(name) => {
+                format!("there is no sink {name:?}: create it, or correct the name")
+            }
             Self::NoBridge(name) => {
-                format!("there is no bridge {name:?}: create it, or name another")
+                format!("there is no bridge {name:?}: create it, or correct the name")
             }
             Self::NoStream(name) => {
-                format!("there is no stream {name:?}: create it, or name another")
+                format!("there is no stream {name:?}: create it, or correct the name")
             }
             Self::UnsafeUrl => format!(
-                "give an https:// URL without credentials; http:// to another machine needs \
+                "use an https:// URL without credentials; http:// to another machine needs \
                  tls.mode {disable}"
             ),
             Self::TlsDisabled => format!("remove {disable}, or use mqtt:// or ws://"),
@@ -62,38 +64,38 @@ impl fmt::Display for Cause {
     }
 }
 
-/// A key that must change.
+/// A validation error for one key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {cause}")]
 pub struct Mistake {
     /// The key.
     pub path: KeyPath,
-    /// What is wrong with it.
+    /// The cause.
     pub cause: Cause,
 }
 
 impl Mistake {
-    /// A value that must change as the advice says.
+    /// Creates an invalid value error with a suggested fix.
     pub fn new(path: impl Into<KeyPath>, advice: impl fmt::Display) -> Self {
         Self { path: path.into(), cause: Cause::Value(advice.to_string()) }
     }
 
-    /// The error of the entry that has this key.
+    /// Adds the kind and name of the enclosing entry.
     #[must_use]
     pub fn of(self, kind: &'static str, name: &str) -> EntryError {
         EntryError { kind, name: name.to_owned(), mistake: self }
     }
 }
 
-/// A key of a source of identity, a rule, a sink or a bridge that must change.
+/// A validation error in an identity provider, rule, sink or bridge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{kind} {name:?}, {mistake}")]
 pub struct EntryError {
-    /// Its list in the file: `authentication`, `rule`, `sink` or `bridge`.
+    /// The entry's TOML array: `authentication`, `rule`, `sink` or `bridge`.
     pub kind: &'static str,
     /// The entry's name.
     pub name: String,
-    /// The key, from the entry on.
+    /// The error, with a path relative to the entry.
     pub mistake: Mistake,
 }
 
@@ -131,18 +133,18 @@ impl Table {
         self.need(holds, key, &format!("use a number from {min} to {max}"))
     }
 
-    /// Up to 64 filters of topics that clients publish to. `why` ends the advice about another one.
+    /// Validates up to 64 topic filters. `why` is appended to the error for a reserved topic.
     pub(crate) fn filters(&self, key: &'static str, filters: &[String], why: &str) -> Checked {
-        let advice = format!("give at most {FILTERS_MAX} topic filters; use wildcards");
+        let advice = format!("specify at most {FILTERS_MAX} topic filters; use wildcards");
         self.need(filters.len() <= FILTERS_MAX, key, &advice)?;
         for (number, filter) in (1..).zip(filters) {
             let advice = format!(
-                "make entry {number} a topic filter of 1 to 1024 bytes, with + and # only as whole \
-                 levels and # only at the end"
+                "entry {number} must be a topic filter of 1 to 1024 bytes, with + and # only as \
+                 whole levels and # only at the end"
             );
             self.need(wildcards(filter).is_some(), key, &advice)?;
             let root = filter.split('/').next().unwrap_or_default();
-            let advice = format!("give a filter without {root}: {why}");
+            let advice = format!("use a filter without {root}: {why}");
             self.need(!RESERVED_ROOTS.contains(&root), key, &advice)?;
         }
         Ok(())
@@ -154,7 +156,7 @@ impl Table {
 
     pub(crate) fn tls(&self, tls: &RemoteTls) -> Checked {
         let is_pair = tls.certificate_file.is_some() == tls.key_file.is_some();
-        self.need(is_pair, "tls", "give both certificate_file and key_file, or neither")
+        self.need(is_pair, "tls", "set both certificate_file and key_file, or neither")
     }
 
     pub(crate) fn header_names<'n>(&self, mut names: impl Iterator<Item = &'n String>) -> Checked {
@@ -170,16 +172,16 @@ impl Table {
         let holds = (1..=count_max).contains(&redis.addresses().count())
             && redis.addresses().all(|address| host_and_port(address, 1).is_some());
         let advice =
-            format!("give host or host:port; cluster and sentinel take up to {ADDRESSES_MAX}");
+            format!("must be host or host:port; cluster and sentinel accept up to {ADDRESSES_MAX}");
         self.need(holds, "address", &advice)?;
-        let advice = "give the user's password";
+        let advice = "specify the user's password";
         self.need(redis.username.is_none() || redis.password.is_some(), "password", advice)?;
         self.need(!redis.cluster || redis.database == 0, "database", "use 0 with a cluster")?;
         if let Some(sentinel) = &redis.sentinel {
-            self.need(!redis.cluster, "sentinel", "give either cluster or sentinel")?;
+            self.need(!redis.cluster, "sentinel", "set either cluster or sentinel")?;
             let is_whole = sentinel.username.is_none() || sentinel.password.is_some();
             self.need(is_whole, "sentinel.password", advice)?;
-            let advice = "give the name under which the Sentinels monitor the primary";
+            let advice = "specify the name under which the Sentinels monitor the primary";
             self.need(!sentinel.primary.is_empty(), "sentinel.primary", advice)?;
         }
         self.tls(&redis.tls)
@@ -192,8 +194,8 @@ impl Table {
         username: Option<&Secret>,
     ) -> Checked {
         let is_address = address.starts_with('/') || host_and_port(address, 1).is_some();
-        self.need(is_address, "address", "give host, host:port or the path of a socket")?;
-        self.need(!database.is_empty(), "database", "name the database")?;
-        self.need(username.is_some(), "username", "name the broker's user at the server")
+        self.need(is_address, "address", "must be host, host:port or a socket path")?;
+        self.need(!database.is_empty(), "database", "specify the database")?;
+        self.need(username.is_some(), "username", "specify the database username")
     }
 }

@@ -1,16 +1,14 @@
-//! Bytes of a file -> text, whatever editor saved it. Pure.
+//! Decodes text files, tolerating different encodings and line endings. Pure.
 
-/// Stands where a byte is not UTF-8. In a comment nobody misses it; a value that holds one is not
-/// what its author wrote.
+/// Replaces invalid UTF-8. It is harmless in a comment, but corrupts a value.
 pub const UNREADABLE: char = char::REPLACEMENT_CHARACTER;
 
-/// What to do about a value that holds one.
+/// The error message for a value that contains [`UNREADABLE`].
 pub const UNREADABLE_ADVICE: &str =
     "a character is not UTF-8; save the file as UTF-8, or write the value without it";
 
-/// The text of a file: UTF-8, or UTF-16 if it begins with the mark for that. A byte-order mark goes,
-/// and each sequence that is not valid becomes one U+FFFD, so that a comment in another encoding
-/// does no harm. In a file without LF, CR ends the lines.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark, and strips the mark. Invalid sequences become
+/// U+FFFD, so comments in other encodings are harmless. In a file without LF, CR ends lines.
 pub fn decode(bytes: Vec<u8>) -> String {
     let text = match bytes.as_slice() {
         [0xEF, 0xBB, 0xBF, text @ ..] => String::from_utf8_lossy(text).into_owned(),

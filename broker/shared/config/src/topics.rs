@@ -1,4 +1,4 @@
-//! `[[durability_rules]]`, `[[rewrites]]` and `[[auto_subscriptions]]`. Pure.
+//! Per-topic settings: durability rules, topic rewrites and automatic subscriptions. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,13 +8,13 @@ use crate::path::{KeyPath, Step};
 use crate::raw::{RawConfig, is_yes};
 use crate::validate::well_formed;
 
-/// Each is looked at for each topic.
+/// Every rewrite is evaluated for every topic.
 const REWRITES_MAX: usize = 100;
-/// Each is looked at once for each topic.
+/// Every rule is evaluated once per topic.
 const DURABILITY_RULES_MAX: usize = 100;
-/// Each is one of every client's subscriptions.
+/// Every entry adds a subscription to every client.
 const AUTO_SUBSCRIPTIONS_MAX: usize = 32;
-/// Leaves the rest of a topic's 65,535 bytes to what wildcards match.
+/// Leaves the rest of a topic's 65,535 bytes for wildcard matches.
 const TEXT_BYTES_MAX: usize = 1024;
 
 pub(crate) fn validate(raw: &RawConfig) -> Result<(), ConfigError> {
@@ -42,39 +42,39 @@ fn list<T>(
     all.iter().enumerate().try_for_each(|(at, one)| validate(one, path.join(Step::Index(at))))
 }
 
-/// One of `[[durability_rules]]`.
+/// A `[[durability_rules]]` entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DurabilityRule {
     /// Topic Filter, without `$share`.
     pub filter: String,
-    /// When a message of QoS 1 or 2 is acknowledged: `quorum` and `local` as for all, `memory` as
-    /// soon as it is on its way to where it is kept.
+    /// When QoS 1 and 2 messages are acknowledged. `quorum` and `local` work as they do globally;
+    /// `memory` does not wait for storage.
     pub durability: Durability,
 }
 
 impl DurabilityRule {
     fn validate(&self, at: KeyPath) -> Result<(), ConfigError> {
-        let advice = "write a topic filter without $share, as in \"telemetry/#\"";
+        let advice = "must be a topic filter without $share, as in \"telemetry/#\"";
         well_formed(is_unshared_filter(&self.filter), at.join("filter"), &self.filter, advice)
     }
 }
 
-/// One of `[[rewrites]]`: another topic in place of the one that a client names. The first whose
-/// source matches decides; rights are those to the other topic.
+/// A `[[rewrites]]` entry, which replaces a client's topic. The first match applies; ACLs are
+/// checked against the rewritten topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rewrite {
-    /// Which packets it is for.
+    /// The packets to rewrite.
     #[serde(default)]
     pub action: RewriteAction,
-    /// A topic filter; of topic filters it takes those that it covers.
+    /// The topic filter to match. A subscription's filter must be fully covered by it.
     pub source: String,
-    /// The other topic; `$1` to `$9` stand for what the source's wildcards match, in their order.
+    /// The new topic; `$1` to `$9` expand to the wildcard matches of `source`, in order.
     pub destination: String,
 }
 
-/// Which packets a rewrite is for.
+/// The packets that a rewrite applies to.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -92,8 +92,8 @@ pub enum RewriteAction {
 impl Rewrite {
     fn validate(&self, at: KeyPath) -> Result<(), ConfigError> {
         let Self { source, destination, .. } = self;
-        let advice = "write a topic filter without $share, in which + and # stand alone in their \
-                      levels and # in the last one, as in \"old/+/#\"";
+        let advice = "must be a topic filter without $share, with + and # only as whole levels and \
+            # only at the end, as in \"old/+/#\"";
         well_formed(is_unshared_filter(source), at.join("source"), source, advice)?;
         let is_topic = is_unshared_filter(destination) && wildcards(destination) == Some(0);
         let wildcards = wildcards(source).unwrap_or(0);
@@ -105,24 +105,24 @@ impl Rewrite {
     }
 }
 
-/// One of `[[auto_subscriptions]]`: every client is given it at CONNECT which has the right to it,
-/// and has not subscribed to the same filter itself.
+/// An `[[auto_subscriptions]]` entry, added at CONNECT for every authorised client that is not
+/// already subscribed to the filter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AutoSubscription {
-    /// A topic filter, with `%c` for the client identifier and `%u` for the user name; a client
-    /// without user name, or with a wildcard in the name, goes without.
+    /// A topic filter; `%c` expands to the client ID and `%u` to the username. Skipped if that
+    /// value is missing or contains a wildcard.
     pub filter: String,
     /// Maximum QoS, 0 to 2.
     #[serde(default)]
     pub qos: u8,
-    /// Whether the client is spared its own messages. Spec: MQTT 5.0 section 3.8.3.1.
+    /// Whether the client's own messages are excluded. Spec: MQTT 5.0 section 3.8.3.1.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_local: bool,
-    /// Whether messages keep the RETAIN that they were published with.
+    /// Whether messages keep their original RETAIN flag.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub retain_as_published: bool,
-    /// Whether retained messages are sent when the subscription is made.
+    /// Whether retained messages are sent on subscription.
     #[serde(default = "yes", skip_serializing_if = "is_yes")]
     pub send_retained: bool,
 }
@@ -141,8 +141,8 @@ impl AutoSubscription {
             }
             Some(_) => None,
         };
-        let advice = "write a topic filter in which + and # stand alone in their levels and # in \
-                      the last one, as in \"devices/%c/#\"";
+        let advice = "must be a topic filter with + and # only as whole levels and # only at the \
+            end, as in \"devices/%c/#\"";
         well_formed(filter.and_then(wildcards).is_some(), at.join("filter"), &self.filter, advice)?;
         if self.qos > 2 {
             return Err(ConfigError::Qos { path: at.join("qos"), value: self.qos });
@@ -158,14 +158,14 @@ fn is_unshared_filter(text: &str) -> bool {
     wildcards(text).is_some() && !text.starts_with("$share/")
 }
 
-/// The greatest N of `$1` to `$9`; 0 where there is none.
+/// Returns the highest of the references `$1` to `$9`, or 0 if there are none.
 fn highest_reference(destination: &str) -> usize {
     let after = destination.split('$').skip(1);
     let numbers = after.filter_map(|text| text.chars().next()?.to_digit(10));
     numbers.max().unwrap_or(0) as usize
 }
 
-/// How many wildcards a topic filter holds; `None` for what is none.
+/// Counts the wildcards in a topic filter; `None` if the filter is invalid.
 pub(crate) fn wildcards(filter: &str) -> Option<usize> {
     if filter.is_empty() || filter.len() > TEXT_BYTES_MAX || filter.chars().any(char::is_control) {
         return None;

@@ -1,4 +1,4 @@
-//! `RawConfig` -> `Config`: each relation between values, checked once. Pure.
+//! Validates a `RawConfig` and converts it to a `Config`. Pure.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,14 +9,14 @@ use crate::validate_cluster::{cluster, metrics, policy, tls};
 use crate::validate_listener::listeners;
 use crate::{Bind, Config, ConfigError, KeyPath, Listener, Mqtt, RawConfig};
 
-/// Worker threads of one broker: as many as forward destinations are set aside for them.
+/// Maximum worker threads, limited by the forwarding destinations reserved for them.
 pub(crate) const WORKERS_MAX: u16 = 32;
 
 impl TryFrom<RawConfig> for Config {
     type Error = ConfigError;
 
     fn try_from(raw: RawConfig) -> Result<Self, ConfigError> {
-        named("data_dir", Some(&raw.data_dir), "a folder")?;
+        named("data_dir", Some(&raw.data_dir), "a directory")?;
         range("workers", raw.workers, 0, WORKERS_MAX)?;
         raw.mqtt.validate(raw.cluster.is_some())?;
         raw.sessions.validate(&raw.mqtt)?;
@@ -79,7 +79,7 @@ pub(crate) fn range<N: Into<u64>>(
     Err(ConfigError::Range { path: path.into(), value, min, max })
 }
 
-/// Refuses a text unless the condition holds.
+/// Rejects a string unless the condition is true.
 pub(crate) fn well_formed(
     holds: bool,
     path: impl Into<KeyPath>,
@@ -92,13 +92,13 @@ pub(crate) fn well_formed(
     Err(ConfigError::Malformed { path: path.into(), value: value.to_owned(), advice })
 }
 
-/// Refuses a name that is no DNS label.
+/// Rejects a name that is not a DNS label.
 pub(crate) fn label(path: &'static str, name: &str) -> Result<(), ConfigError> {
     let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
     well_formed(is_label(name), path, name, advice)
 }
 
-/// Refuses a file's name that is given, but empty.
+/// Rejects a path that is set but empty.
 pub(crate) fn named(
     path: impl Into<KeyPath>,
     file: Option<&PathBuf>,
@@ -110,7 +110,7 @@ pub(crate) fn named(
     Ok(())
 }
 
-/// Refuses a number of bytes that is less than the largest packet.
+/// Rejects a byte limit below the maximum packet size.
 pub(crate) fn holds_packet(path: &'static str, bytes: u64, mqtt: &Mqtt) -> Result<(), ConfigError> {
     let packet = mqtt.packet_bytes_max;
     if mqtt.is_strict() && bytes < u64::from(packet) {
@@ -119,7 +119,7 @@ pub(crate) fn holds_packet(path: &'static str, bytes: u64, mqtt: &Mqtt) -> Resul
     Ok(())
 }
 
-/// No two sockets on one port, unless their addresses differ and neither takes them all.
+/// Rejects two sockets on one port, unless they have distinct, non-wildcard addresses.
 fn distinct_addresses(raw: &RawConfig, listeners: &[Listener]) -> Result<(), ConfigError> {
     let mut taken: Vec<(String, SocketAddr)> = Vec::new();
     let peers = raw.peers.iter().map(|peers| ("peers.listen".to_owned(), peers.listen));

@@ -1,4 +1,4 @@
-//! What makes a broker a member of a cluster, or one that stands alone. Pure.
+//! Validation of the settings that differ between clustered and stand-alone brokers. Pure.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use crate::{
     RawTls, TlsPaths,
 };
 
-/// The cluster; `None` when the broker stands alone.
+/// Validates the cluster settings; `None` for a stand-alone broker.
 pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
     let default = RawTls::default();
     let tls = raw.tls.as_ref().unwrap_or(&default);
@@ -54,7 +54,7 @@ pub(crate) fn cluster(raw: &RawConfig) -> Result<Option<Cluster>, ConfigError> {
     }))
 }
 
-/// Files that only a cluster needs would be a cluster half written down.
+/// Rejects cluster-only TLS files on a stand-alone broker.
 fn alone(tls: &RawTls) -> Result<(), ConfigError> {
     let only_clustered = [
         ("tls.peer_certificate", &tls.peer_certificate),
@@ -73,7 +73,7 @@ fn pem(key: &'static str, file: Option<PathBuf>) -> Result<PathBuf, ConfigError>
     named(key, Some(&file), "a PEM file").map(|()| file)
 }
 
-/// The files of the listeners; `None` when none is named and none is needed.
+/// Returns the listeners' TLS files; `None` if none are set or needed.
 pub(crate) fn tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, ConfigError> {
     let is_named = raw.server_certificate.is_some() || raw.server_key.is_some();
     if !is_needed && !is_named && raw.named_certificates.is_empty() {
@@ -95,7 +95,7 @@ pub(crate) fn tls(raw: RawTls, is_needed: bool) -> Result<Option<TlsPaths>, Conf
     files.checked("tls".into()).map(Some)
 }
 
-/// Where a broker that stands alone tells its numbers.
+/// Validates a stand-alone broker's metrics address.
 pub(crate) fn metrics(
     raw: Option<&RawMetrics>,
     is_clustered: bool,
@@ -109,7 +109,7 @@ pub(crate) fn metrics(
     }
 }
 
-/// The policy's files; there are some exactly where no operator gives the policy.
+/// Validates the policy files, which only a stand-alone broker has.
 pub(crate) fn policy(
     raw: Option<PolicyPaths>,
     is_clustered: bool,

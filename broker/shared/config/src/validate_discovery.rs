@@ -1,4 +1,4 @@
-//! `[peers.discovery]`, checked. Pure.
+//! Validation of `[peers.discovery]`. Pure.
 
 use std::path::PathBuf;
 
@@ -8,28 +8,28 @@ use crate::{
     RawKubernetesPeers, RawPeers, Server, SrvPeers, StaticPeer,
 };
 
-/// What is wrong with how brokers are to find each other.
+/// Invalid peer discovery settings.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiscoveryError {
-    /// Nobody says whom to trust.
-    #[error("{key} is missing: an endpoint begins with https, name the file of its authority")]
+    /// An HTTPS endpoint has no CA file.
+    #[error("{key} is missing: an https endpoint requires a CA file")]
     NoTrust {
         /// The key.
         key: &'static str,
     },
-    /// Half of a pair.
-    #[error("peers.discovery.etcd.{given} is set and {missing} is not: they belong together")]
+    /// Only one of two dependent keys is set.
+    #[error("peers.discovery.etcd.{given} is set and {missing} is not: set both, or neither")]
     HalfAPair {
-        /// What is there.
+        /// The key that is set.
         given: &'static str,
-        /// What is not.
+        /// The missing key.
         missing: &'static str,
     },
-    /// A password that others on the way could read.
+    /// A password would be sent unencrypted.
     #[error(
-        "peers.discovery.etcd.username is set and {endpoint:?} has no TLS: the password would be sent \
-         readable, use https"
+        "peers.discovery.etcd.username is set and {endpoint:?} has no TLS: the password would be \
+         sent unencrypted; use https"
     )]
     PasswordInPlaintext {
         /// The endpoint.
@@ -37,7 +37,7 @@ pub enum DiscoveryError {
     },
 }
 
-/// The table, checked. `cluster` is the cluster's name.
+/// Validates the table. `cluster` is the cluster name.
 pub(crate) fn discovery(peers: RawPeers, cluster: &str) -> Result<Discovery, ConfigError> {
     match peers.discovery {
         RawDiscovery::Dns(raw) => dns(raw),
@@ -66,7 +66,7 @@ fn srv(peers: SrvPeers) -> Result<Discovery, ConfigError> {
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     let is_name = peers.name.strip_suffix('.').unwrap_or(&peers.name).split('.').all(is_label);
-    let advice = "write a DNS name without a port, such as _peers._tcp.fleet.example";
+    let advice = "must be a DNS name without a port, such as _peers._tcp.fleet.example";
     well_formed(is_name, "peers.discovery.srv.name", &peers.name, advice)?;
     Ok(Discovery::Srv(peers))
 }
@@ -101,7 +101,7 @@ fn kubernetes(raw: RawKubernetesPeers) -> Result<Discovery, ConfigError> {
     }))
 }
 
-/// `listen`: where the broker listens, if others can use that.
+/// `listen` is the peer listen address, if it can be advertised.
 fn etcd(
     raw: RawEtcdPeers,
     cluster: &str,
@@ -109,7 +109,7 @@ fn etcd(
 ) -> Result<Discovery, ConfigError> {
     const ENDPOINTS: &str = "peers.discovery.etcd.endpoints";
     if raw.endpoints.is_empty() {
-        let expected = "the URL of at least one member of etcd";
+        let expected = "at least one etcd endpoint URL";
         return Err(ConfigError::Empty { path: ENDPOINTS.into(), expected });
     }
     let endpoints = raw.endpoints.iter().map(|url| server(ENDPOINTS, url));
@@ -128,12 +128,12 @@ fn etcd(
     range("peers.discovery.etcd.lease_seconds", raw.lease_seconds, 5, 3_600)?;
     let prefix = raw.prefix.unwrap_or_else(|| format!("/dunlin/{cluster}/brokers/"));
     let is_prefix = prefix.starts_with('/') && prefix.len() <= 256;
-    let advice = "begin it with \"/\", in at most 256 bytes";
+    let advice = "must start with \"/\" and be at most 256 bytes";
     well_formed(is_prefix, "peers.discovery.etcd.prefix", &prefix, advice)?;
     let advertise =
         raw.advertise.or(listen.filter(|own| is_host_and_port(own))).unwrap_or_default();
-    let advice = "write the HOST:PORT by which the other brokers reach this one; \"{name}\" stands \
-                  for its name";
+    let advice = "specify the HOST:PORT at which peers reach this broker; \"{name}\" expands to \
+        its name";
     well_formed(
         is_host_and_port(&advertise),
         "peers.discovery.etcd.advertise",
@@ -167,9 +167,9 @@ fn pair<A>(
     }
 }
 
-/// `http` or `https`, a host and a port, and nothing behind it.
+/// Parses an `http` or `https` URL with a host and port, and no path.
 fn server(key: &'static str, url: &str) -> Result<Server, ConfigError> {
-    let advice = "write \"https://HOST:PORT\", or \"http://HOST:PORT\" without TLS";
+    let advice = "must be \"https://HOST:PORT\", or \"http://HOST:PORT\" without TLS";
     let failed = || ConfigError::Malformed { path: key.into(), value: url.to_owned(), advice };
     let (is_tls, rest) = match (url.strip_prefix("https://"), url.strip_prefix("http://")) {
         (Some(rest), _) => (true, rest),

@@ -1,4 +1,4 @@
-//! How peers are found: each rule, broken once.
+//! Tests of peer discovery validation.
 
 use crate::validate_test::{MINIMAL, refused};
 use crate::{Config, ConfigError, Discovery, RawDiscovery, StaticPeer};
@@ -54,12 +54,12 @@ fn peers_found_by_kubernetes_or_etcd_are_checked() {
         ("kubernetes", "service = 'A'\nport = 1".to_owned(), "discovery.kubernetes.service is"),
         ("kubernetes", "service = 'a'\nport = 0".to_owned(), "discovery.kubernetes.port"),
         ("kubernetes", "service = 'a'\nport = 1\nserver = 'x'".to_owned(), "https://HOST:PORT"),
-        ("etcd", "endpoints = []".to_owned(), "at least one member of etcd"),
+        ("etcd", "endpoints = []".to_owned(), "at least one etcd endpoint"),
         ("etcd", "endpoints = ['e:1']".to_owned(), "https://HOST:PORT"),
         ("etcd", "endpoints = ['https://e:1']".to_owned(), "ca_file is missing"),
         ("etcd", base.replace("{name}.peers:7000", "h"), "discovery.etcd.advertise is \"h\""),
         ("etcd", format!("{base}lease_seconds = 1"), "lease_seconds"),
-        ("etcd", format!("{base}prefix = 'x'"), "begin it with"),
+        ("etcd", format!("{base}prefix = 'x'"), "must start with"),
         ("etcd", format!("{base}username = 'u'"), "username is set and password_file is not"),
         ("etcd", format!("{base}key_file = '/k'"), "key_file is set and certificate_file is not"),
         ("etcd", format!("{plain}username = 'u'\npassword_file = '/p'"), "has no TLS"),

@@ -1,4 +1,4 @@
-//! `[[listeners]]`, each checked for itself and beside the others. Pure.
+//! Validation of `[[listeners]]`, individually and against each other. Pure.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::{
     ListenerError, ListenerPolicy, Protocol, RawConfig, RawListener, Step,
 };
 
-/// Listeners of one broker.
+/// Maximum listeners per broker.
 pub(crate) const LISTENERS_MAX: usize = 16;
 
 pub(crate) fn listeners(raw: &RawConfig) -> Result<Vec<Listener>, ConfigError> {
@@ -46,7 +46,7 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
     let client_certificates = client_certificates(raw, config).map_err(fault)?;
     let authentication = authentication(raw, is_alone).map_err(fault)?;
     named(at.join("unix_socket"), raw.unix_socket.as_ref(), "a path")?;
-    named(at.join("http_dir"), raw.http_dir.as_ref(), "a folder")?;
+    named(at.join("http_dir"), raw.http_dir.as_ref(), "a directory")?;
     let bind = bind(raw).map_err(fault)?;
     own_keys(raw, is_alone).map_err(fault)?;
     let tls = raw.tls.clone().map(|tls| tls.checked(at.join("tls"))).transpose()?;
@@ -80,7 +80,7 @@ fn listener(raw: &RawListener, config: &RawConfig) -> Result<Listener, ConfigErr
     })
 }
 
-/// The ways in, each once.
+/// Returns the authentication methods, without duplicates.
 fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authentication>, ListenerError> {
     let mut authentication = Vec::new();
     for way in &raw.authentication {
@@ -114,7 +114,7 @@ fn authentication(raw: &RawListener, is_alone: bool) -> Result<Vec<Authenticatio
     advice.map_or(Ok(authentication), |advice| Err(ListenerError::CertificateIdentity { advice }))
 }
 
-/// Keys that only some listeners may have.
+/// Validates keys that apply only to some listeners.
 fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
     let protocol = raw.protocol.as_str();
     if !raw.websocket_origins.is_empty() && !raw.protocol.is_websocket() {
@@ -146,8 +146,7 @@ fn own_keys(raw: &RawListener, is_alone: bool) -> Result<(), ListenerError> {
     Ok(())
 }
 
-/// Whether this names pages as browsers do: a scheme, a host, and a port that is not the scheme's own;
-/// or `null`.
+/// Whether `value` is a browser origin: scheme, host and any non-default port, or `null`.
 #[must_use]
 pub fn is_origin(value: &str) -> bool {
     match value.split_once("://") {
@@ -170,7 +169,7 @@ fn bind(raw: &RawListener) -> Result<Bind, ListenerError> {
     }
 }
 
-/// Plain text crosses a network only where somebody has said that it may.
+/// Requires `acknowledge_plaintext` for unencrypted network listeners.
 fn transport(raw: &RawListener) -> Result<(), ListenerError> {
     let protocol = raw.protocol.as_str();
     let crosses_network = raw.unix_socket.is_none();

@@ -1,4 +1,4 @@
-//! What a listener has for itself.
+//! Tests of per-listener settings.
 
 use crate::{
     CertificateUsername, Config, ConfigError, ListenerError, ListenerMqtt, ParseError,

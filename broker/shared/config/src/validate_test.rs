@@ -1,4 +1,4 @@
-//! Each rule of the file, broken once.
+//! Tests of each configuration validation rule.
 
 use crate::{
     Authentication, ClientCertificates, Config, ConfigError, Delayed, KeyPath, ListenerError,
@@ -107,7 +107,7 @@ fn unknown_key_at_the_top_is_found_too() {
     let error = Config::parse(&format!("partition_polcy = \"serve\"\n{MINIMAL}")).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "line 1: there is no key \"partition_polcy\" here; did you mean \"partition_policy\"?"
+        "line 1: unknown key \"partition_polcy\"; did you mean \"partition_policy\"?"
     );
 }
 

@@ -1,15 +1,15 @@
-//! The names and numbers of the ABI. They never change within a version.
+//! Names and numeric constants of the extension ABI. They are stable within an ABI version.
 
 use std::fmt;
 
-/// The start of every export that the host reads.
+/// The prefix of every export that the host reads.
 pub const PREFIX: &str = "dunlin_";
-/// The export that names the ABI's version. It is never called.
+/// The export that declares the ABI version. It is never called.
 pub const VERSION_EXPORT: &str = "dunlin_abi_1";
 
 /// A service found nothing, or a field is absent.
 pub const NONE: i64 = -1;
-/// A service failed. [`Field::Result`] says why.
+/// A service failed. [`Field::Result`] contains the error.
 pub const ERROR: i64 = -2;
 
 /// An enum whose variants are numbered from 0, in their order.
@@ -20,22 +20,22 @@ macro_rules! numbered {
         pub enum $kind { $($(#[$each])* $variant,)* }
 
         impl $kind {
-            /// All of them, by number.
+            /// All variants, in numeric order.
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// Its name in the ABI's reference.
+            /// The name used in the ABI reference.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
 
-            /// The one with this name.
+            /// Looks up a variant by name.
             #[must_use]
             pub fn named(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name() == name)
             }
 
-            /// The one with this number.
+            /// Looks up a variant by number.
             #[must_use]
             #[inline]
             pub fn numbered(number: i64) -> Option<Self> {
@@ -52,41 +52,41 @@ macro_rules! numbered {
 }
 
 numbered! {
-    /// When a module is called. It exports each as `dunlin_NAME`.
+    /// A point at which the broker calls a module, exported as `dunlin_NAME`.
     Hook {
-        /// A new instance begins.
+        /// A new instance starts.
         Start = "start",
-        /// A client has proved itself, and is not in yet.
+        /// A client has authenticated, but is not yet accepted.
         Connect = "connect",
-        /// A client without a record wants in.
+        /// A client without a user record tries to connect.
         Authenticate = "authenticate",
-        /// Such a client uses a topic that no rule decides.
+        /// Such a client uses a topic that no ACL rule matches.
         Authorise = "authorise",
-        /// A client asks for one filter.
+        /// A client subscribes to one filter.
         Subscribe = "subscribe",
-        /// A client gives one filter up.
+        /// A client unsubscribes from one filter.
         Unsubscribe = "unsubscribe",
-        /// A message enters.
+        /// A message is published.
         Publish = "publish",
-        /// A message leaves for one client.
+        /// A message is about to be delivered to one client.
         Deliver = "deliver",
-        /// A connection has ended.
+        /// A connection has closed.
         Disconnect = "disconnect",
-        /// The interval has passed.
+        /// The timer interval has elapsed.
         Timer = "timer",
-        /// One of the events that rules know.
+        /// A broker event occurs, of the kinds that rules can select.
         Event = "event",
     }
 }
 
 numbered! {
-    /// The bytes of an event. A list has a length of four bytes, little-endian, before each item.
+    /// Byte-string fields of an event. List items have a four-byte little-endian length prefix.
     Field {
         /// The topic, or the topic filter.
         Topic = "topic",
         /// The payload.
         Payload = "payload",
-        /// The User Properties: a list of names and values in turn.
+        /// The User Properties: a list of alternating names and values.
         Properties = "properties",
         /// The Content Type.
         ContentType = "content_type",
@@ -96,7 +96,7 @@ numbered! {
         CorrelationData = "correlation_data",
         /// The Client Identifier.
         ClientId = "client_id",
-        /// The user's name.
+        /// The username.
         Username = "username",
         /// The client's address and port.
         Address = "address",
@@ -110,23 +110,23 @@ numbered! {
         Method = "method",
         /// The Authentication Data for the client.
         Reply = "reply",
-        /// What the module remembers between two steps of an exchange.
+        /// Module state carried between two steps of an AUTH exchange.
         State = "state",
         /// The user's groups: a list.
         Groups = "groups",
-        /// Why the module refuses or fails, or why a connection has ended.
+        /// The reason for a rejection, failure or disconnection.
         Reason = "reason",
         /// The broker's name.
         Broker = "broker",
-        /// What the last service gave, or why it failed.
+        /// The result or error of the last service call.
         Result = "result",
-        /// The headers of the last HTTP response: a list of names and values in turn.
+        /// The headers of the last HTTP response: a list of alternating names and values.
         Headers = "headers",
     }
 }
 
 numbered! {
-    /// The numbers of an event. None is negative.
+    /// Numeric fields of an event. They are never negative.
     Number {
         /// The QoS.
         Qos = "qos",
@@ -142,46 +142,46 @@ numbered! {
         CleanStart = "clean_start",
         /// The Keep Alive in seconds.
         KeepAlive = "keep_alive",
-        /// What is to be authorised: 0 publish, 1 receive, 2 subscribe.
+        /// The action to authorise: 0 publish, 1 receive, 2 subscribe.
         Action = "action",
         /// The reason code of a refusal.
         Code = "code",
-        /// For how many seconds a login or a right holds.
+        /// How long a login or permission stays valid, in seconds.
         Lifetime = "lifetime",
-        /// The present time in Unix milliseconds.
+        /// The current time in Unix milliseconds.
         Time = "time",
-        /// Whether this broker leads its cluster, 0 or 1.
+        /// Whether this broker is the Raft leader, 0 or 1.
         Leader = "leader",
     }
 }
 
 numbered! {
-    /// What a hook returns.
+    /// The return code of a hook.
     Verdict {
-        /// It goes on, with the changes. About a login or a right the module has no opinion.
+        /// Continue with any changes. For a login or permission, the module abstains.
         Pass = "pass",
-        /// It is refused.
+        /// Reject the operation.
         Refuse = "refuse",
-        /// The message ends here, and its publisher hears of no error.
+        /// Drop the message without reporting an error to the publisher.
         Discard = "discard",
-        /// The module could not do its work.
+        /// The module failed.
         Fail = "fail",
-        /// The login or the right is granted.
+        /// Grant the login or permission.
         Allow = "allow",
-        /// The exchange of AUTH packets goes on.
+        /// Continue the AUTH exchange.
         Challenge = "challenge",
     }
 }
 
-/// The functions that a module may import. A signature has `i` for i32 and `I` for i64, and its result
-/// behind the colon.
+/// Declares the importable functions. In a signature, `i` is i32, `I` is i64, and the result
+/// follows the colon.
 macro_rules! imports {
     ($($variant:ident = $module:ident $name:literal $signature:literal,)*) => {
-        /// A function of the host.
+        /// A host function.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Import {
             $(#[doc = concat!("`", $name, "`.")] $variant,)*
-            /// Any other function of WASI. It fails, since there are no files or sockets.
+            /// Any other WASI function. It fails, since there are no files or sockets.
             NoFile,
         }
 
@@ -235,68 +235,68 @@ imports! {
     Yield = WASI "sched_yield" ":i",
 }
 
-/// The most parameters of an import.
+/// Maximum number of parameters of an import.
 pub const ARGUMENTS_MAX: usize = 12;
 
 impl Import {
-    /// The function that a module imports under this name, with this signature.
+    /// Resolves an import by name and signature.
     ///
     /// # Errors
-    /// A sentence for the module's author.
+    /// The import is unknown, or has the wrong signature.
     pub fn find(module: &str, name: &str, signature: &str) -> Result<Self, String> {
         let shown = crate::one_line(format!("{module}.{name}").as_bytes(), 100);
         match IMPORTS.iter().find(|known| (known.1, known.2) == (module, name)) {
             Some(&(import, .., known)) if known == signature => Ok(import),
             Some(_) => Err(format!(
-                "the module imports {shown} with other types than ABI version 1 has: \
+                "the module imports {shown} with a signature that differs from ABI version 1: \
                  build it with this version's SDK or header"
             )),
             None if module == WASI && signature.ends_with(":i") => Ok(Self::NoFile),
             None => Err(format!(
-                "the module imports {shown}, which the broker does not have: \
-                 import only from {DUNLIN} (ABI version 1) and {WASI}"
+                "the module imports {shown}, which the broker does not provide: import only from \
+                 {DUNLIN} (ABI version 1) and {WASI}"
             )),
         }
     }
 }
 
-/// Some hooks.
+/// A set of hooks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Hooks(u16);
 
 impl Hooks {
-    /// Whether this one is among them.
+    /// Whether the set contains `hook`.
     #[must_use]
     pub const fn has(self, hook: Hook) -> bool {
         self.0 & 1 << hook as u16 != 0
     }
 
-    /// Each of them, in the order of [`Hook::ALL`].
+    /// Iterates over the hooks in the order of [`Hook::ALL`].
     pub fn iter(self) -> impl Iterator<Item = Hook> {
         Hook::ALL.iter().copied().filter(move |hook| self.has(*hook))
     }
 
-    /// Their names.
+    /// The hook names.
     #[must_use]
     pub fn names(self) -> Vec<String> {
         self.iter().map(|hook| hook.name().to_owned()).collect()
     }
 
-    /// The hooks among the names of a module's exports.
+    /// Collects the hooks from a module's export names.
     ///
     /// # Errors
-    /// The module is for no version of the ABI or for another, or it has no hook or an unknown one.
+    /// The ABI version is missing or unsupported, or there is no hook or an unknown one.
     pub fn exported<'a>(exports: impl Iterator<Item = &'a str> + Clone) -> Result<Self, String> {
         let shown = |name: &str| crate::one_line(name.as_bytes(), 100);
         if !exports.clone().any(|name| name == VERSION_EXPORT) {
             return Err(match exports.clone().find_map(|name| name.strip_prefix("dunlin_abi_")) {
                 Some(other) => format!(
-                    "the module is for ABI version {}, and this broker has version 1: \
-                     upgrade the broker, or build the module with this version's SDK",
+                    "the module is for ABI version {}, but this broker supports version 1: upgrade \
+                     the broker, or build the module with this version's SDK",
                     shown(other)
                 ),
                 None => format!(
-                    "the module does not export {VERSION_EXPORT}, so it is no extension for Dunlin: \
+                    "the module does not export {VERSION_EXPORT}, so it is not a Dunlin extension: \
                      build it with the SDK or with dunlin.h"
                 ),
             });
@@ -305,12 +305,12 @@ impl Hooks {
         let names = exports.filter_map(|name| name.strip_prefix(PREFIX));
         let hooks = names.filter(|name| !name.starts_with("abi_")).map(|name| {
             let unknown = || {
-                format!("the export {PREFIX}{} is no hook: the hooks are {}", shown(name), all())
+                format!("the export {PREFIX}{} is not a hook: the hooks are {}", shown(name), all())
             };
             Hook::named(name).ok_or_else(unknown)
         });
         match hooks.collect::<Result<Self, _>>()? {
-            Self(0) => Err(format!("the module exports no hook: give it one of {}", all())),
+            Self(0) => Err(format!("the module exports no hook: export at least one of {}", all())),
             hooks => Ok(hooks),
         }
     }
@@ -323,7 +323,7 @@ impl FromIterator<Hook> for Hooks {
 }
 
 impl Hook {
-    /// Whether its event is a message that it may change.
+    /// Whether the hook receives a message that it may modify.
     #[must_use]
     pub const fn has_message(self) -> bool {
         matches!(self, Self::Publish | Self::Deliver)

@@ -1,4 +1,4 @@
-//! What a call has come to. Nothing that a guest wrote goes on unchecked.
+//! Hook results, and validation of all guest output before the broker uses it.
 
 use broker_redact::Sensitive;
 use mqtt_protocol::codec::packet::Publish;
@@ -11,45 +11,45 @@ use crate::event::{Event, items, utf8};
 use crate::one_line;
 use crate::setup::{Setup, any_matches};
 
-/// The longest reason that a client is told.
+/// Maximum length of a reason sent to a client.
 const REASON_BYTES_MAX: usize = 256;
-/// The most bytes of each part of a login. A packet's binary data has no more.
+/// Maximum size of each login field, so that it fits a packet's Binary Data.
 const LOGIN_BYTES_MAX: usize = 60_000;
 
-/// The answer of a hook that has not failed.
+/// The result of a successful hook call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// It goes on, as the event now says.
+    /// Continue with the possibly modified event.
     Pass,
-    /// It is refused with this code, which suits the hook's packet, and for this reason.
+    /// Reject with this reason, and a code that is valid for the hook's packet.
     Refuse(ReasonCode, Sensitive),
-    /// The message ends here without an error.
+    /// Drop the message without an error.
     Discard,
-    /// The login or the right is granted.
+    /// Grant the login or permission.
     Allow,
-    /// The exchange of AUTH packets goes on.
+    /// Continue the AUTH exchange.
     Challenge,
 }
 
-/// What the broker does for a call, once that has ended without a failure.
+/// A side effect that the broker applies after a call has succeeded.
 #[derive(Debug)]
 pub enum Deed {
-    /// It publishes a message.
+    /// Publish a message.
     Publish(Publication),
-    /// It disconnects this client.
+    /// Disconnect this client.
     Disconnect(String),
 }
 
-/// A valid message of an extension, in the fields of an event. [`Event::with_message`] shows it.
+/// A validated message from an extension. Read it with [`Event::with_message`].
 pub type Publication = Box<Event>;
 
-/// Reads what a hook has returned and written.
+/// Validates a hook's return code and the fields that it wrote.
 pub(crate) fn read(setup: &Setup, event: &mut Event, returned: i32) -> Result<Answer, Sensitive> {
     let hook = event.hook();
     let is_login = matches!(hook, Hook::Authenticate | Hook::Authorise);
     let answer = match Verdict::numbered(returned.into()) {
         Some(Verdict::Pass) if !event.is_written() => return Ok(Answer::Pass),
-        // Whoever has no opinion leaves the login as it was for the next one.
+        // A module that abstains leaves the login unchanged for the next extension.
         Some(Verdict::Pass) if is_login => {
             event.undo();
             return Ok(Answer::Pass);
@@ -62,12 +62,18 @@ pub(crate) fn read(setup: &Setup, event: &mut Event, returned: i32) -> Result<An
             check_login(event).map(|()| Answer::Challenge)?
         }
         Some(Verdict::Fail) => {
-            return Err(reason(event).unwrap_or_else(|| "it gave no reason".into()));
+            return Err(reason(event).unwrap_or_else(|| "the module gave no reason".into()));
         }
         Some(verdict) => {
-            return Err(format!("it returned {verdict}, which has no meaning here").into());
+            return Err(
+                format!("the module returned {verdict}, which is not valid for this call").into()
+            );
         }
-        None => return Err(format!("it returned {returned}, which is no verdict").into()),
+        None => {
+            return Err(
+                format!("the module returned {returned}, which is not a known verdict").into()
+            );
+        }
     };
     Ok(answer)
 }
@@ -90,14 +96,15 @@ fn refusal(event: &Event) -> Result<Answer, Sensitive> {
             (PacketType::PubAck, ReasonCode::NotAuthorized)
         }
         Hook::Start | Hook::Disconnect | Hook::Timer | Hook::Event => {
-            return Err(reason(event)
-                .unwrap_or_else(|| "it refused, and there is nothing to refuse".into()));
+            return Err(reason(event).unwrap_or_else(|| {
+                "the module returned refuse, which is not valid for this hook".into()
+            }));
         }
     };
     let code = event.number(Number::Code).map_or(Ok(usual), |number| {
         let code = u8::try_from(number).ok().and_then(ReasonCode::from_u8);
         let code = code.filter(|code| code.is_error() && code.is_allowed_in(packet));
-        code.ok_or_else(|| format!("its reason code {number:#x} is no error of a {packet:?}"))
+        code.ok_or_else(|| format!("reason code {number:#x} is not a valid {packet:?} error code"))
     })?;
     Ok(Answer::Refuse(code, reason(event).unwrap_or_else(|| "refused".into())))
 }
@@ -109,19 +116,19 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
             check_message(setup, event)?;
             let (topic, allowed) = (utf8(topic, Field::Topic)?, &setup.spec.allow.publish);
             if !setup.sees(topic) && !any_matches(allowed, topic) {
-                let advice = "add that to allow.publish";
-                return Err(
-                    shown(topic).map(|to| format!("it moves the message to {to}: {advice}"))
-                );
+                let advice = "add the topic to allow.publish";
+                return Err(shown(topic).map(|to| {
+                    format!("the extension may not move the message to {to}: {advice}")
+                }));
             }
         }
         Hook::Subscribe | Hook::Unsubscribe => {
             let filter = utf8(topic, Field::Topic)?;
             TopicFilter::parse(filter, setup.limits.topic_levels_max).map_err(|why| {
-                shown(filter).map(|it| format!("its topic filter {it} is invalid: {why}"))
+                shown(filter).map(|it| format!("the topic filter {it} is invalid: {why}"))
             })?;
             if event.hook() == Hook::Subscribe && event.qos().is_none() {
-                return Err("its QoS must be 0, 1 or 2".into());
+                return Err("the QoS must be 0, 1 or 2".into());
             }
         }
         _ => return Ok(()),
@@ -134,10 +141,10 @@ fn check_changes(setup: &Setup, event: &mut Event) -> Result<(), Sensitive> {
 pub(crate) fn check_message(setup: &Setup, event: &Event) -> Result<(), Sensitive> {
     event.with_message(|publish| {
         TopicName::parse(publish.topic, setup.limits.topic_levels_max).map_err(|why| {
-            shown(publish.topic).map(|it| format!("its topic {it} is invalid: {why}"))
+            shown(publish.topic).map(|it| format!("the topic {it} is invalid: {why}"))
         })?;
         let invalid =
-            |why: &dyn std::fmt::Display| Sensitive::from(format!("its message is invalid: {why}"));
+            |why: &dyn std::fmt::Display| Sensitive::from(format!("the message is invalid: {why}"));
         let mut frame = Vec::with_capacity(publish.topic.len() + publish.payload.len() + 64);
         let packet_id = PacketId::new(1).filter(|_| publish.qos != QoS::AtMostOnce);
         let publish = Publish { packet_id, ..*publish };
@@ -151,14 +158,14 @@ pub(crate) fn check_message(setup: &Setup, event: &Event) -> Result<(), Sensitiv
 fn check_login(event: &Event) -> Result<(), String> {
     for field in [Field::Reply, Field::State, Field::Groups] {
         if event.get(field).is_some_and(|bytes| bytes.len() > LOGIN_BYTES_MAX) {
-            return Err(format!("its {field} must have at most {LOGIN_BYTES_MAX} bytes"));
+            return Err(format!("the {field} must be at most {LOGIN_BYTES_MAX} bytes"));
         }
     }
     utf8(event.get(Field::Username).unwrap_or_default(), Field::Username)?;
     items(event.get(Field::Groups).unwrap_or_default(), Field::Groups).map(drop)
 }
 
-/// A guest may have made the topic of a payload.
+/// Marks a topic as sensitive, because a guest may have derived it from a payload.
 pub(crate) fn shown(topic: &str) -> Sensitive {
     Sensitive::opaque(format!("{:?}", &topic[..topic.floor_char_boundary(200)]))
 }

@@ -1,4 +1,4 @@
-//! Pauses a hook that keeps failing, and lets one call try it again.
+//! A circuit breaker that pauses a repeatedly failing hook, then probes it with one call.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::abi::{Field, Hook};
 use crate::event::Event;
 
-/// Failures in a row before the first pause.
+/// Consecutive failures before the first pause.
 const FAILURES_MAX: u32 = 5;
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -16,18 +16,18 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Breaker {
     failures: u32,
     pauses: u32,
-    /// No call begins before this time, in milliseconds.
+    /// No call starts before this time, in milliseconds.
     until: u64,
-    /// The [`cause`] of all of the failures, if it is only one.
+    /// The [`cause`] shared by all the failures, if any.
     culprit: Option<Box<[u8]>>,
 }
 
-/// Who is to blame if a call fails.
+/// The client, address or topic to which a failure is attributed.
 pub(crate) fn cause(event: &Event) -> Option<Cow<'_, [u8]>> {
     match (event.hook(), event.address) {
-        // The receivers of a message have not chosen it.
+        // Subscribers are not responsible for a message's content.
         (Hook::Deliver, _) => event.get(Field::Topic).map(Cow::from),
-        // Anybody can make up client identifiers.
+        // An unauthenticated client can choose any client ID.
         (Hook::Authenticate, Some(address)) => Some(address.ip().to_string().into_bytes().into()),
         _ => event.get(Field::ClientId).map(Cow::from),
     }
@@ -38,13 +38,13 @@ impl Breaker {
         self.pauses > 0
     }
 
-    /// Whether its pause has ended long ago, and no call has come to try it.
+    /// Whether the pause expired long ago without a probe call.
     pub(crate) const fn is_untried(&self, now: u64) -> bool {
         self.is_paused() && now > self.until + PAUSE_MAX.as_millis() as u64
     }
 
-    /// Whether a call may begin. The failures of one cause pause only that cause, so that no device can
-    /// switch an extension off for the others.
+    /// Whether a call may start. Failures with a single cause pause only that cause, so one device
+    /// cannot disable an extension for all others.
     pub(crate) fn admit(&mut self, now: u64, cause: Option<&[u8]>) -> bool {
         let is_innocent = self.culprit.is_some() && self.culprit.as_deref() != cause;
         if !self.is_paused() || is_innocent {
@@ -53,13 +53,13 @@ impl Breaker {
         if now < self.until {
             return false;
         }
-        // This call is the trial. The others wait for its end.
+        // This call is the probe. The hook stays paused for other calls meanwhile.
         self.until = now + PAUSE_FIRST.as_millis() as u64;
         self.failures = FAILURES_MAX - 1;
         true
     }
 
-    /// Notes a failure, and gives the pause that it begins. Calls that were under way prolong none.
+    /// Records a failure and returns any new pause. In-flight calls do not extend a pause.
     pub(crate) fn fail(&mut self, now: u64, cause: Option<&[u8]>) -> Option<Duration> {
         if self.failures == 0 {
             self.culprit = cause.map(Box::from);

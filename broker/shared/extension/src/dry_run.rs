@@ -14,7 +14,7 @@ use crate::guest::{Ending, Guest, Program, Step};
 use crate::setup::{Outside, Setup};
 use crate::web::{Request, Response};
 
-/// A world without a broker. Each look at its clock takes a microsecond, and its randomness is none.
+/// A stub environment. Each clock read adds a microsecond, and randomness is deterministic.
 #[derive(Debug, Default)]
 pub struct Nowhere {
     now_ns: AtomicU64,
@@ -25,7 +25,7 @@ pub struct Nowhere {
 }
 
 impl Nowhere {
-    /// Its clock starts at this time, in Unix milliseconds.
+    /// Creates an environment whose clock starts at `now_ms`, in Unix milliseconds.
     #[must_use]
     pub fn at(now_ms: u64) -> Self {
         Self { now_ns: AtomicU64::new(now_ms * 1_000_000), ..Self::default() }
@@ -58,11 +58,11 @@ impl Outside for Nowhere {
     fn log(&self, _: &str, _: &ExtensionLine) {}
 }
 
-/// Runs the module's start with these settings and secrets. A start that calls HTTP, or that may fail for
-/// lack of a retained message, counts as good: only a broker can tell.
+/// Dry-runs the `start` hook with these settings and secrets. It counts as successful if it uses
+/// HTTP or may lack a retained message, since only a broker can test those.
 ///
 /// # Errors
-/// Why no broker could start it.
+/// The module would fail to start on every broker.
 pub fn rehearse(
     program: &dyn Program,
     spec: &ExtensionSpec,

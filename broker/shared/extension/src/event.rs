@@ -1,4 +1,4 @@
-//! What a hook is told, and what it has changed. One event passes all extensions in turn.
+//! The event: a hook's input and modifications. It passes through all extensions in order.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,16 +10,16 @@ use mqtt_protocol::types::QoS;
 
 use crate::abi::{Field, Hook, NONE, Number};
 
-/// An event that is used again gives a larger buffer back.
+/// A reused event frees any buffer larger than this.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 
-/// The attributes of one connection. All extensions with the grant share them.
+/// Per-connection attributes, shared by all extensions that are allowed to use them.
 pub type Attributes = Arc<Mutex<BTreeMap<Box<[u8]>, Box<[u8]>>>>;
 
-/// The places of the fields in the buffer, and the numbers.
+/// The buffer offsets of the byte fields, and the numeric fields.
 #[derive(Debug, Clone, Copy)]
 struct Values {
-    /// Start and end. The buffer's first byte is in no field, so an absent one starts at 0.
+    /// Start and end offsets. Byte 0 is unused, so a start of 0 means absent.
     spans: [(u32, u32); Field::ALL.len()],
     numbers: [i64; Number::ALL.len()],
 }
@@ -27,15 +27,15 @@ struct Values {
 const EMPTY: Values =
     Values { spans: [(0, 0); Field::ALL.len()], numbers: [NONE; Number::ALL.len()] };
 
-/// The fields of one call. Its buffer is used again, so a call allocates nothing.
+/// The fields of one call. The buffer is reused, so a call does not allocate.
 #[derive(Debug)]
 pub struct Event {
     hook: Hook,
     bytes: Vec<u8>,
     values: Values,
-    /// The values and the buffer's length before the running call first wrote.
+    /// The values and buffer length before the current call's first write.
     before: Option<(Values, usize)>,
-    /// The client's address. It becomes text only if a module reads it.
+    /// The client's address. It is formatted only if a module reads it.
     pub address: Option<SocketAddr>,
     /// `None` without a connection.
     pub attributes: Option<Attributes>,
@@ -48,7 +48,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// An event without fields.
+    /// Creates an empty event.
     #[must_use]
     pub fn new(hook: Hook) -> Box<Self> {
         Box::new(Self {
@@ -64,7 +64,7 @@ impl Event {
         })
     }
 
-    /// Makes it an event without fields again.
+    /// Clears the event for reuse.
     #[inline]
     pub fn reset(&mut self, hook: Hook) {
         self.bytes.truncate(1);
@@ -73,7 +73,7 @@ impl Event {
         (self.address, self.attributes, self.author, self.editor) = (None, None, None, None);
     }
 
-    /// The hook that it is for.
+    /// The hook that receives the event.
     #[must_use]
     pub const fn hook(&self) -> Hook {
         self.hook
@@ -93,7 +93,7 @@ impl Event {
         (start > 0).then(|| &self.bytes[start as usize..end as usize])
     }
 
-    /// A field; `None` if it is absent or no UTF-8.
+    /// A field; `None` if it is absent or not UTF-8.
     #[must_use]
     #[inline]
     pub fn text(&self, field: Field) -> Option<&str> {
@@ -161,10 +161,10 @@ impl Event {
         QoS::from_u8(u8::try_from(self.number(Number::Qos)?).ok()?)
     }
 
-    /// Shows the message as it is now, without a Packet Identifier.
+    /// Calls `look` with the current message, without a Packet Identifier.
     ///
     /// # Errors
-    /// A text is no UTF-8, or the properties are no list of pairs.
+    /// A string is not UTF-8, or the properties are not a list of pairs.
     pub fn with_message<T>(&self, look: impl FnOnce(&Publish<'_>) -> T) -> Result<T, String> {
         let text = |field| self.get(field).map(|bytes| utf8(bytes, field)).transpose();
         let user = pairs(self.get(Field::Properties).unwrap_or_default(), Field::Properties)?;
@@ -188,7 +188,7 @@ impl Event {
         }))
     }
 
-    /// Comes before each write of a guest. Gives the bytes that the call has written so far.
+    /// Call before each guest write. Returns the bytes written by the call so far.
     pub(crate) fn open(&mut self) -> usize {
         self.bytes.len() - self.before.get_or_insert((self.values, self.bytes.len())).1
     }
@@ -205,7 +205,7 @@ impl Event {
         (start > 0).then(|| &self.bytes[start as usize..end as usize])
     }
 
-    /// Keeps what the call has written. Reason and code were for its own answer.
+    /// Commits the call's writes, except reason and code, which belong to its own result.
     pub fn keep(&mut self) {
         if let Some((values, _)) = self.before.take() {
             self.values.spans[Field::Reason as usize] = values.spans[Field::Reason as usize];
@@ -213,7 +213,7 @@ impl Event {
         }
     }
 
-    /// Takes back what a call has written that failed or was given up.
+    /// Rolls back the writes of a failed or abandoned call.
     pub fn undo(&mut self) {
         if let Some((values, length)) = self.before.take() {
             self.values = values;
@@ -231,10 +231,10 @@ pub(crate) fn utf8(bytes: &[u8], what: impl std::fmt::Display) -> Result<&str, S
     str::from_utf8(bytes).map_err(|_| format!("the {what} must be UTF-8"))
 }
 
-/// The texts of a list.
+/// Decodes a list of strings.
 ///
 /// # Errors
-/// An item is cut off, or is no UTF-8. The message calls the list `what`.
+/// An item is truncated or not UTF-8. `what` names the list in the error.
 pub fn items(mut list: &[u8], what: impl std::fmt::Display + Copy) -> Result<Vec<&str>, String> {
     let mut items = Vec::new();
     while !list.is_empty() {
@@ -242,7 +242,7 @@ pub fn items(mut list: &[u8], what: impl std::fmt::Display + Copy) -> Result<Vec
         let parts =
             parts.and_then(|(n, rest)| rest.split_at_checked(u32::from_le_bytes(*n) as usize));
         let (item, rest) = parts.ok_or_else(|| {
-            format!("the {what} must be a list, with a length of four bytes before each item")
+            format!("the {what} must be a list, with a four-byte length before each item")
         })?;
         items.push(utf8(item, what)?);
         list = rest;

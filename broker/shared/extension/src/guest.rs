@@ -1,4 +1,4 @@
-//! One instance of a module, and its calls: a little fuel at a time, and never a wait.
+//! A module instance whose calls run in fuel-limited steps and never block.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use crate::one_line;
 use crate::setup::Setup;
 use crate::web::{Request, Response};
 
-/// The HTTP requests of one call, with its redirects.
+/// Maximum HTTP requests per call, including redirects.
 const REQUESTS_MAX: u32 = 16;
 
-/// A module that is checked and compiled.
+/// A validated, compiled module.
 pub trait Program: Send + Sync {
     /// The hooks that it exports.
     fn hooks(&self) -> Hooks;
 
-    /// Makes an instance, and runs none of its code.
+    /// Creates an instance without running any of its code.
     ///
     /// # Errors
-    /// It needs more memory than the host allows, or its data don't fit.
+    /// The module exceeds the memory limit, or its data segments do not fit.
     fn instantiate(&self, host: Host) -> Result<Box<dyn Instance>, String>;
 }
 
@@ -33,62 +33,62 @@ pub trait Instance: Send {
     /// The host that serves its imports.
     fn host(&mut self) -> &mut Host;
 
-    /// Runs until the call ends or stops, or until the next instruction would take more than `fuel`.
-    /// An import may overdraw that. Gives the fuel that was used.
+    /// Runs until the call returns or suspends, or the next instruction would exceed `fuel`. An
+    /// import may overdraw it. Returns the fuel used.
     fn run(&mut self, entry: Entry, fuel: u64) -> (Progress, u64);
 
     /// The size of its memory.
     fn memory_bytes(&self) -> usize;
 }
 
-/// Where an [`Instance`] goes on.
+/// Where an [`Instance`] starts or resumes execution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entry {
-    /// It runs `_initialize`. Without that export it returns 0.
+    /// Run `_initialize`. Returns 0 if it is not exported.
     Initialize,
-    /// It runs a hook. Without that export it returns 0.
+    /// Run a hook. Returns 0 if it is not exported.
     Hook(Hook),
-    /// It goes on where its fuel ran out.
+    /// Resume after running out of fuel.
     Resume,
-    /// The import that it waits in returns this.
+    /// Resume by returning this value from the suspended import.
     Return(i32),
 }
 
-/// How far an [`Instance`] has come.
+/// The state of an [`Instance`] after a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Progress {
-    /// The function has returned this.
+    /// The function returned this value.
     Returned(i32),
-    /// It needs at least so much fuel to go on.
+    /// At least this much fuel is required to resume.
     Needs(u64),
     /// An import [waits](crate::Halt::Waits).
     Waits,
-    /// The call has ended in this way, and the instance is of no more use.
+    /// The call trapped with this message, and the instance is unusable.
     Trapped(String),
 }
 
-/// How far a [`Guest`] has come.
+/// The state of a [`Guest`] after a step.
 #[derive(Debug)]
 pub enum Step {
-    /// It needs at least so much fuel for its next step.
+    /// At least this much fuel is required for the next step.
     Needs(u64),
-    /// It waits for the [response](Guest::respond) to this.
+    /// The call awaits the [response](Guest::respond) to this request.
     Requests(Box<Request>),
-    /// The call is over.
+    /// The call has finished.
     Ended(Ending),
 }
 
-/// The end of a call.
+/// The outcome of a finished call.
 #[derive(Debug)]
 pub struct Ending {
-    /// Its answer, or the sentence that says how it has failed.
+    /// The hook result, or the failure message.
     pub answer: Result<Answer, Sensitive>,
-    /// What the broker is to do for it. A call that has failed has nothing. Whoever does it then
-    /// [keeps](Event::keep) the call's changes or [takes them back](Event::undo).
+    /// Side effects to apply; empty after a failure. The caller then [commits](Event::keep) or
+    /// [rolls back](Event::undo) the call's changes.
     pub deeds: Vec<Deed>,
 }
 
-/// An instance that takes one call at a time. Its first call must be [`Hook::Start`].
+/// An instance that runs one call at a time. The first call must be [`Hook::Start`].
 pub struct Guest {
     instance: Box<dyn Instance>,
     /// `None` between two calls.
@@ -100,17 +100,17 @@ pub struct Guest {
     fuel: u64,
     fuel_max: u64,
     requests: u32,
-    /// The request that a redirect has led to.
+    /// The pending request for a redirect.
     redirect: Option<Request>,
 }
 
 impl Guest {
-    /// A new instance. None of its code has run.
+    /// Creates an instance without running any of its code.
     ///
     /// # Errors
     /// As [`Program::instantiate`].
     pub fn new(program: &dyn Program, setup: Arc<Setup>) -> Result<Self, String> {
-        // A runtime may need far more for its start than a hook does.
+        // A language runtime may need far more fuel to initialise than a hook does.
         let fuel_max = setup.spec.limits.fuel.max(ExtensionLimits::DEFAULT.fuel).into();
         Ok(Self {
             instance: program.instantiate(Host::new(setup))?,
@@ -125,13 +125,13 @@ impl Guest {
         })
     }
 
-    /// Whether it can begin a call: it has started, none is under way, and none has trapped.
+    /// Whether a call can start: the instance is started, idle and has not trapped.
     #[must_use]
     pub const fn is_ready(&self) -> bool {
         self.next.is_none() && !self.is_broken
     }
 
-    /// The fuel of the present call, or of the last one.
+    /// The fuel used by the current or last call.
     #[must_use]
     pub const fn fuel(&self) -> u64 {
         self.fuel
@@ -143,8 +143,8 @@ impl Guest {
         self.instance.memory_bytes()
     }
 
-    /// Begins the event's call or goes on with it, for about so much fuel. Each step of one call must
-    /// get the same event.
+    /// Starts or resumes the event's call, using about `fuel`. Every step of a call must receive
+    /// the same event.
     pub fn advance(&mut self, event: &mut Box<Event>, fuel: u64) -> Step {
         if let Some(request) = self.redirect.take() {
             return self.request(event, request);
@@ -166,7 +166,8 @@ impl Guest {
                 Progress::Returned(verdict) => self.end(event, verdict),
                 Progress::Needs(more) if self.fuel.saturating_add(more) > self.fuel_max => {
                     let why = format!(
-                        "it used all its fuel of {}: raise limits.fuel, or look for an endless loop",
+                        "the call used all its fuel of {}: raise limits.fuel, or check for an \
+                         infinite loop",
                         self.fuel_max
                     );
                     self.trap(event, &why)
@@ -174,14 +175,14 @@ impl Guest {
                 Progress::Needs(more) => Step::Needs(more),
                 Progress::Waits => match self.instance.host().request.take() {
                     Some(request) => self.request(event, request),
-                    None => self.trap(event, "it waits for nothing"),
+                    None => self.trap(event, "the call is suspended without a pending request"),
                 },
                 Progress::Trapped(why) => self.trap(event, &why),
             };
         }
     }
 
-    /// Answers [`Step::Requests`]. The next step may be the request of a redirect.
+    /// Supplies the response to [`Step::Requests`]. The next step may follow a redirect.
     pub fn respond(&mut self, request: Request, response: Result<Response, String>) {
         let host = self.instance.host();
         host.headers.clear();
@@ -205,7 +206,7 @@ impl Guest {
         self.next = Some(Entry::Return(returned));
     }
 
-    /// Gives the event back after a panic in [`Self::advance`], as it was before the call.
+    /// Restores the event to its state before the call, after a panic in [`Self::advance`].
     pub fn abandon(mut self, event: &mut Box<Event>) {
         if self.has_event {
             std::mem::swap(&mut self.instance.host().event, event);
@@ -213,7 +214,7 @@ impl Guest {
         event.undo();
     }
 
-    /// Makes a whole call on this thread. `fetch` answers its HTTP requests.
+    /// Runs a call to completion on this thread. `fetch` serves its HTTP requests.
     pub fn call(
         &mut self,
         event: &mut Box<Event>,
@@ -238,7 +239,7 @@ impl Guest {
     fn begin(&mut self, hook: Hook) -> Entry {
         let host = self.instance.host();
         (self.fuel, self.requests, self.fuel_max) = (0, 0, host.setup.spec.limits.fuel.into());
-        // What one client's call has fetched is not for the next one's.
+        // Data fetched for one client must not leak into the next call.
         (host.result, host.headers, host.deed_bytes) = (Vec::new(), Vec::new(), 0);
         host.complaint.clear();
         Entry::Hook(hook)
@@ -248,7 +249,7 @@ impl Guest {
         self.requests += 1;
         match self.requests {
             ..=REQUESTS_MAX => Step::Requests(Box::new(request)),
-            _ => self.trap(event, &format!("it made more than {REQUESTS_MAX} HTTP requests")),
+            _ => self.trap(event, &format!("the call made more than {REQUESTS_MAX} HTTP requests")),
         }
     }
 
@@ -271,12 +272,12 @@ impl Guest {
         }
     }
 
-    /// Ends a call in the middle, with what the guest has said of it.
+    /// Aborts a call, including any error text from the guest.
     #[cold]
     fn trap(&mut self, event: &mut Event, why: &str) -> Step {
         (self.next, self.is_broken) = (None, true);
         let complaint = &self.instance.host().complaint;
-        // A runtime leaves a line free between its message and its stack.
+        // Runtimes print a blank line between the message and the stack trace.
         let end = complaint.windows(2).position(|pair| pair == b"\n\n").unwrap_or(complaint.len());
         let printed = Some(one_line(&complaint[..end], 256)).filter(|text| !text.is_empty());
         match answer::reason(event).or(printed.map(Sensitive::opaque)) {

@@ -1,4 +1,4 @@
-//! The host's side of one instance: it serves the imports, on the guest's memory.
+//! Host functions: implements an instance's imports against the guest's memory.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use crate::journal::LINE_BYTES_MAX;
 use crate::setup::Setup;
 use crate::web::Request;
 
-/// The fuel of an import that only copies, beside its bytes.
+/// Base fuel cost of an import that only copies. Bytes are charged separately.
 const COPY_FUEL: u64 = 20;
-/// The fuel of a service, beside its bytes. It may take a lock and allocate.
+/// Base fuel cost of a service, which may take a lock and allocate.
 const SERVICE_FUEL: u64 = 1_000;
 
 /// Shorter settings are not redacted: they occur in any text.
@@ -22,13 +22,13 @@ const SETTING_BYTES_MIN: usize = 6;
 /// Why an import does not return.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Halt {
-    /// The call waits for an HTTP response, and can go on afterwards.
+    /// The call is suspended until an HTTP response arrives.
     Waits,
-    /// The guest has broken a rule of the ABI, or has given up. The call fails.
+    /// The guest violated the ABI or aborted. The call fails.
     Fault(String),
 }
 
-/// What the imports of one instance work on.
+/// The host state of one instance.
 pub struct Host {
     pub(crate) setup: Arc<Setup>,
     /// The event of the running call.
@@ -36,27 +36,27 @@ pub struct Host {
     pub(crate) result: Vec<u8>,
     pub(crate) headers: Vec<u8>,
     pub(crate) deeds: Vec<Deed>,
-    /// The bytes of the messages among them.
+    /// Total size of the messages to publish.
     pub(crate) deed_bytes: usize,
     pub(crate) request: Option<Request>,
-    /// The start of what the call has written to standard error. A runtime says there why it gives up.
+    /// The start of the call's standard error output, where runtimes report why they abort.
     pub(crate) complaint: Vec<u8>,
-    /// What was printed since the last line break.
+    /// Output since the last line break.
     pub(crate) line: Vec<u8>,
-    /// The fuel that imports have used, until the interpreter takes it.
+    /// Fuel used by imports that the interpreter has not yet deducted.
     pub(crate) fuel: u64,
-    /// Whether the instance has ever got a payload or a secret. Its memory outlives a call.
+    /// Whether the instance has ever read a payload or a secret. Its memory outlives a call.
     pub(crate) has_read_data: bool,
 }
 
 /// The arguments of an import. An i32 is sign-extended.
 pub(crate) type Arguments = [i64; ARGUMENTS_MAX];
 
-/// A guest's memory. Each access is checked and paid for.
+/// A guest's memory. Each access is bounds-checked and charged as fuel.
 pub(crate) struct Memory<'a> {
     bytes: &'a mut [u8],
     touched: std::cell::Cell<u64>,
-    /// The most that one import may touch. It pays afterwards, so this bounds its time.
+    /// Maximum bytes that one import may access. This bounds its time: fuel is charged later.
     touched_max: u64,
 }
 
@@ -102,21 +102,21 @@ impl Memory<'_> {
 #[cold]
 fn outside(start: usize, length: usize, size: usize) -> Halt {
     Halt::Fault(format!(
-        "it passed {length} bytes at {start}, which lie outside its memory of {size} bytes"
+        "the module passed {length} bytes at {start}, outside its memory of {size} bytes"
     ))
 }
 
 #[cold]
 fn too_much(max: u64) -> Halt {
-    Halt::Fault(format!("it passed more than {max} bytes to one function of the broker"))
+    Halt::Fault(format!("the module passed more than {max} bytes to one host function"))
 }
 
 fn field(number: i64) -> Result<Field, Halt> {
     Field::numbered(number)
-        .ok_or_else(|| Halt::Fault(format!("it named the unknown field {number}")))
+        .ok_or_else(|| Halt::Fault(format!("the module used the unknown field {number}")))
 }
 
-/// Whether viewers may know the field. For the result of a service, that service decides.
+/// Whether viewers may see the field. Each service classifies its own result.
 const fn is_public(field: Field) -> bool {
     use Field::{Address, Broker, ClientId, Groups, Listener, Method, Result, Topic, Username};
     matches!(
@@ -127,7 +127,7 @@ const fn is_public(field: Field) -> bool {
 
 fn number(number: i64) -> Result<Number, Halt> {
     Number::numbered(number)
-        .ok_or_else(|| Halt::Fault(format!("it named the unknown number {number}")))
+        .ok_or_else(|| Halt::Fault(format!("the module used the unknown numeric field {number}")))
 }
 
 impl Host {
@@ -149,22 +149,22 @@ impl Host {
         }
     }
 
-    /// The most memory of the instance.
+    /// The instance's memory limit.
     #[must_use]
     pub fn memory_bytes_max(&self) -> usize {
         self.setup.spec.limits.memory_bytes as usize
     }
 
-    /// The fuel that imports have used since the last call of this.
+    /// Returns and resets the fuel used by imports.
     #[inline]
     pub fn take_fuel(&mut self) -> u64 {
         std::mem::take(&mut self.fuel)
     }
 
-    /// Carries out an import, and gives its result.
+    /// Executes an import and returns its result.
     ///
     /// # Errors
-    /// The call must stop.
+    /// The call must suspend or fail.
     pub fn serve(
         &mut self,
         import: Import,
@@ -193,13 +193,13 @@ impl Host {
         result
     }
 
-    /// The most bytes that one import takes, and that one call writes.
+    /// Maximum bytes that one import accepts, and that one call writes.
     #[inline]
     fn bytes_max(&self) -> usize {
         self.setup.limits.packet_bytes_max.saturating_mul(4).clamp(2 << 20, 1 << 29)
     }
 
-    /// Copies as much of a field as fits, and gives its whole length.
+    /// Copies as much of a field as fits, and returns its full length.
     #[inline]
     fn read(
         &mut self,
@@ -228,13 +228,13 @@ impl Host {
     fn write(&mut self, import: Import, field: Field, value: &[u8]) -> Result<(), Halt> {
         let hook = self.event.hook();
         if !hook.may_write(field) {
-            return Err(Halt::Fault(format!("it wrote the {field}, which this hook can't change")));
+            return Err(Halt::Fault(format!("this hook cannot change the {field}")));
         }
         // Earlier values stay in the buffer, and a list may be copied to its end.
         let max = self.bytes_max();
         let before = self.event.bytes();
         if self.event.open() + value.len() > max || before > 1 << 30 {
-            return Err(Halt::Fault(format!("it wrote more than {max} bytes in one call")));
+            return Err(Halt::Fault(format!("the module wrote more than {max} bytes in one call")));
         }
         match import {
             Import::Append => self.event.append(field, value),
@@ -254,14 +254,14 @@ impl Host {
 
     fn set_number(&mut self, number: Number, value: i64) -> Result<(), Halt> {
         if !self.event.hook().may_set(number) {
-            return Err(Halt::Fault(format!("it set the {number}, which this hook can't change")));
+            return Err(Halt::Fault(format!("this hook cannot change the {number}")));
         }
         self.event.open();
         self.event.set_number(number, Some(value));
         Ok(())
     }
 
-    /// Lifts the redaction of a guest's text if the guest has no data that it could quote.
+    /// Unredacts a guest's text if the guest has read no sensitive data.
     pub(crate) fn classify(&self, text: Sensitive) -> Sensitive {
         if self.has_read_data || !text.is_redacted() {
             return text;
@@ -273,12 +273,12 @@ impl Host {
         Sensitive::new(crate::one_line(redacted.as_bytes(), LINE_BYTES_MAX), text.reveal())
     }
 
-    /// What a service returns: the length of its result, or that there is none, or that it has failed.
+    /// Stores a service's result, and returns its length, `NONE` or `ERROR`.
     pub(crate) fn give(&mut self, result: Result<Option<Vec<u8>>, Sensitive>) -> i64 {
         let returned = match &result {
             Ok(value) => value.as_ref().map_or(NONE, |value| value.len() as i64),
             Err(why) => {
-                // The guest may ignore the error, and its author would never learn of it.
+                // Log the error, because the guest may ignore it.
                 self.setup.hint(self.classify(why.clone()));
                 ERROR
             }

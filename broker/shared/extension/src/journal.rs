@@ -1,4 +1,4 @@
-//! What one broker remembers of an extension: counters, log, numbers and store. All its threads share it.
+//! An extension's per-broker state, shared by all threads: counters, log, metrics and store.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -15,15 +15,15 @@ use crate::one_line;
 use crate::store::Store;
 
 pub(crate) const LINE_BYTES_MAX: usize = 1_024;
-/// The lines of one window. Further ones are only counted.
+/// Maximum log lines per window. Further lines are counted and dropped.
 const WINDOW_LINES_MAX: u32 = 100;
 const WINDOW_MILLIS: u64 = 10_000;
-/// The different hints of one minute.
+/// Maximum distinct hints per minute.
 const HINTS_MAX: usize = 16;
 const METRICS_MAX: usize = 32;
 const METRIC_NAME_BYTES_MAX: usize = 64;
 
-/// The counters of some threads. They have a cache line of their own.
+/// The counters for a subset of threads, on their own cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Stripe {
@@ -33,7 +33,7 @@ struct Stripe {
     fuel: AtomicU64,
 }
 
-/// The memory of an extension on one broker. A call that succeeds takes no lock here.
+/// An extension's state on one broker. A successful call takes no lock here.
 #[derive(Debug, Default)]
 pub struct Journal {
     stripes: [Stripe; 16],
@@ -52,9 +52,9 @@ struct Notes {
     /// The newest first.
     lines: VecDeque<ExtensionLine>,
     dropped: u64,
-    /// When the window of lines ends, and its lines so far.
+    /// The end time and line count of the log's rate-limit window.
     window: (u64, u32),
-    /// The minute, and its hints.
+    /// The current minute, and the hints logged in it.
     hints: (u64, Vec<String>),
     metrics: BTreeMap<String, i64>,
 }
@@ -64,13 +64,13 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Journal {
-    /// Whether the hook's last call has failed. Only then need [`Self::admit`] be asked.
+    /// Whether the hook's last call failed. If not, [`Self::admit`] can be skipped.
     #[inline]
     pub fn is_failing(&self, hook: Hook) -> bool {
         self.is_failing[hook as usize].load(Relaxed)
     }
 
-    /// Whether the event's call may begin. One that finds its hook paused is counted.
+    /// Whether the event's call may start. Calls to a paused hook are counted.
     pub fn admit(&self, now_ms: u64, event: &Event) -> bool {
         let (cause, mut notes) = (cause(event), lock(&self.notes));
         let is_admitted = notes.breakers[event.hook() as usize].admit(now_ms, cause.as_deref());
@@ -78,12 +78,12 @@ impl Journal {
         is_admitted
     }
 
-    /// Counts a call that was left out for another reason than a pause.
+    /// Counts a call skipped for a reason other than a pause.
     pub fn skip(&self) {
         lock(&self.notes).skipped += 1;
     }
 
-    /// Counts a call that has ended in any way. Threads with different `stripe`s don't slow each other.
+    /// Counts a finished call. Threads with different `stripe`s do not contend.
     #[inline]
     pub fn count(&self, stripe: usize, nanos: u64, fuel: u64, is_refusal: bool) {
         let stripe = &self.stripes[stripe % self.stripes.len()];
@@ -95,7 +95,7 @@ impl Journal {
         }
     }
 
-    /// Ends the hook's row of failures, and its pause.
+    /// Resets the hook's circuit breaker.
     #[inline]
     pub fn recover(&self, hook: Hook) {
         if self.is_failing(hook) {
@@ -105,7 +105,7 @@ impl Journal {
         }
     }
 
-    /// Ends the pauses that no call has come to end, so that an unused extension does not count as down.
+    /// Clears expired, unprobed pauses, so an idle extension is not reported as down.
     pub fn forgive(&self, now_ms: u64) {
         let is_untried =
             |hook: &&Hook| lock(&self.notes).breakers[**hook as usize].is_untried(now_ms);
@@ -121,7 +121,7 @@ impl Journal {
         notes.breakers[hook].fail(now_ms, cause(event).as_deref())
     }
 
-    /// Keeps a line and gives its redacted form; `None` if it is only counted.
+    /// Stores a log line and returns its redacted form; `None` if it is dropped.
     pub(crate) fn log(
         &self,
         now_ms: u64,
@@ -139,7 +139,7 @@ impl Journal {
             0 => (level, text.map(|text| one_line(text.as_bytes(), LINE_BYTES_MAX))),
             1 => (
                 ExtensionLevel::Warning,
-                format!("more than {WINDOW_LINES_MAX} lines in 10 s: the others are only counted")
+                format!("more than {WINDOW_LINES_MAX} lines in 10 s: further lines are dropped")
                     .into(),
             ),
             _ => return None,
@@ -161,12 +161,12 @@ impl Journal {
         is_new
     }
 
-    /// Changes one of the extension's own numbers. A new one is 0.
+    /// Updates a custom metric. A new metric starts at 0.
     pub(crate) fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Result<(), String> {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.-".contains(byte);
         if !(1..=METRIC_NAME_BYTES_MAX).contains(&name.len()) || !name.iter().all(is_plain) {
             return Err(format!(
-                "the name of a metric has 1 to {METRIC_NAME_BYTES_MAX} letters, digits, _, . or -"
+                "a metric name must be 1 to {METRIC_NAME_BYTES_MAX} letters, digits, _, . or -"
             ));
         }
         let (name, metrics) = (String::from_utf8_lossy(name), &mut lock(&self.notes).metrics);
@@ -175,7 +175,9 @@ impl Journal {
         } else if metrics.len() < METRICS_MAX {
             metrics.insert(name.into_owned(), change(0));
         } else {
-            return Err(format!("an extension has at most {METRICS_MAX} metrics: use fewer names"));
+            return Err(format!(
+                "an extension can have at most {METRICS_MAX} metrics: use fewer names"
+            ));
         }
         Ok(())
     }
@@ -184,7 +186,7 @@ impl Journal {
         lock(&self.store)
     }
 
-    /// The latest failure. It stays after the recovery.
+    /// The latest failure, which is retained after recovery.
     pub fn last_error(&self) -> Option<IntegrationError> {
         lock(&self.notes).last_error.clone()
     }

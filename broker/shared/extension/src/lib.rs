@@ -1,10 +1,10 @@
-//! Extensions: the host's side of their ABI, their services and limits, and their records. Pure.
+//! The extension host: ABI, services, limits and records. Pure.
 //!
-//! A [`Guest`] is one instance of a module. It gets an [`Event`], runs for as much fuel as its caller
-//! gives, and ends with an [`Answer`]. It never waits: it hands an HTTP request out, and goes on with the
-//! response. So a call may begin on one thread and end on another.
+//! A [`Guest`] is one instance of a module. It receives an [`Event`], runs within the caller's fuel
+//! budget, and returns an [`Answer`]. It never blocks: it yields an HTTP request and resumes with
+//! the response, so a call can move between threads.
 //!
-//! The interpreter is behind [`Program`], and clock and randomness are behind [`Outside`].
+//! [`Program`] abstracts the interpreter, and [`Outside`] the clock and randomness.
 //! `docs/reference/extension-abi.md` describes the ABI.
 
 pub mod abi;
@@ -35,7 +35,7 @@ pub use record::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, Piece};
 pub use setup::{Outside, Setup};
 pub use web::{BODY_BYTES_MAX, Request, Response, Server};
 
-/// The start of a text as one line: a guest chooses its length and its characters.
+/// Truncates and sanitises untrusted guest text into a single line.
 fn one_line(bytes: &[u8], bytes_max: usize) -> String {
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]);
     // MQTT forbids the noncharacters too, and the text may become a Reason String.

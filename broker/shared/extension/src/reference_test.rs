@@ -1,4 +1,4 @@
-//! The ABI's reference and the C header say what [`crate::abi`] says.
+//! Tests that the ABI reference and the C header match [`crate::abi`].
 
 use crate::abi::{DUNLIN, Field, Hook, IMPORTS, Number, VERSION_EXPORT, Verdict};
 

@@ -1,4 +1,4 @@
-//! The services of the ABI. Each begins with a look at its grant.
+//! Host services of the ABI. Each first checks the extension's permission.
 
 use broker_admin_api::ExtensionLevel;
 use broker_redact::Sensitive;
@@ -13,16 +13,16 @@ use crate::setup::any_matches;
 use crate::store::end_after;
 use crate::web::Request;
 
-/// The names and values of one connection's attributes, with 64 bytes for each.
+/// Size limit of a connection's attributes, counting 64 bytes of overhead for each.
 const ATTRIBUTE_BYTES_MAX: usize = 4 << 10;
-/// The messages and disconnections of one call.
+/// Maximum publishes and disconnects per call.
 const DEEDS_MAX: usize = 64;
-/// The bytes of a call's messages before its last one.
+/// Size limit of a call's messages, excluding the last one.
 const DEED_BYTES_MAX: usize = 1 << 20;
-/// A message that has passed so many rules, bridges and extensions causes no further one.
+/// After this many rules, bridges and extensions, a message cannot trigger another.
 const HOPS_MAX: u8 = 3;
 
-/// A service's result, or that it found nothing, or why it failed.
+/// A service's result; `Ok(None)` if nothing was found.
 type Served = Result<Option<Vec<u8>>, Sensitive>;
 
 const DONE: Served = Ok(Some(Vec::new()));
@@ -73,7 +73,7 @@ impl Host {
             }
             Import::Random => match self.setup.outside.random(memory.get_mut(first, second)?) {
                 true => DONE,
-                false => Err("the system gives no random bytes".into()),
+                false => Err("cannot get random bytes from the system".into()),
             },
             _ => return self.wasi(import, arguments, memory),
         };
@@ -102,7 +102,7 @@ impl Host {
     }
 
     fn measure(&self, name: &[u8], change: impl Fn(i64) -> i64) -> Served {
-        need(self.setup.spec.allow.metrics, "keep metrics", "metrics")?;
+        need(self.setup.spec.allow.metrics, "record metrics", "metrics")?;
         self.setup.journal.measure(name, change)?;
         DONE
     }
@@ -125,17 +125,19 @@ impl Host {
         if all.map(|(name, value)| 64 + name.len() + value.len()).sum::<usize>()
             > ATTRIBUTE_BYTES_MAX
         {
-            return Err("a connection's attributes have at most 4 KiB together: store less".into());
+            return Err(
+                "a connection's attributes are limited to 4 KiB in total: store less".into()
+            );
         }
         attributes.insert(name.into(), value.into());
         DONE
     }
 
-    /// The size of the store, and the time.
+    /// The store's capacity and the current time.
     fn room(&self) -> Result<(usize, u64), String> {
         let bytes = self.setup.spec.allow.store_bytes as usize;
         let denied =
-            "the extension has no store: give allow.store a size (in broker.toml: store_bytes)";
+            "the extension has no store: set allow.store to a size (in broker.toml: store_bytes)";
         (bytes > 0).then(|| (bytes, self.setup.now_ms())).ok_or_else(|| denied.to_owned())
     }
 
@@ -155,11 +157,11 @@ impl Host {
         DONE
     }
 
-    /// Adds to a number of eight bytes. Only a new one gets the lifetime, so it can count in windows.
+    /// Adds to an eight-byte counter. The TTL is set only on creation, to allow fixed windows.
     fn add(&self, key: &[u8], amount: i64, seconds: u32) -> Served {
         let ((bytes_max, now), mut store) = (self.room()?, self.setup.journal.store());
         let (value, end) = store.get(now, key).unwrap_or((&[0; 8], end_after(now, seconds)));
-        let value = value.try_into().map_err(|_| "the key's value is no number of eight bytes")?;
+        let value = value.try_into().map_err(|_| "the key's value is not an eight-byte integer")?;
         let sum = i64::from_le_bytes(value).saturating_add(amount).to_le_bytes();
         store.set(now, key, (&sum, end), bytes_max)?;
         Ok(Some(sum.to_vec()))
@@ -185,12 +187,12 @@ impl Host {
         }
         self.may_act()?;
         if self.event.hook() == Hook::Deliver {
-            return Err("the hook deliver can't publish, since it would feed itself".into());
+            return Err("the deliver hook cannot publish, because that would cause a loop".into());
         }
         if self.event.author.is_some() || self.event.hops >= HOPS_MAX {
             return Err(format!(
-                "it can't publish because of a message that an extension made, or that has passed \
-                 {HOPS_MAX} rules, bridges and extensions: they would feed each other"
+                "cannot publish in response to a message that an extension published, or that has \
+                 passed {HOPS_MAX} rules, bridges and extensions: that could cause a loop"
             )
             .into());
         }
@@ -213,7 +215,7 @@ impl Host {
         need(self.setup.spec.allow.disconnect, "disconnect clients", "disconnect")?;
         self.may_act()?;
         if client_id.len() > usize::from(u16::MAX) {
-            return Err("a client identifier has at most 65,535 bytes".into());
+            return Err("a client ID must be at most 65,535 bytes".into());
         }
         self.deeds.push(Deed::Disconnect(utf8(client_id, Field::ClientId)?.to_owned()));
         DONE
@@ -222,12 +224,13 @@ impl Host {
     fn may_act(&self) -> Result<(), String> {
         if self.event.hook() == Hook::Start {
             return Err(
-                "start runs for each instance, so it can't publish or disconnect: use timer".into(),
+                "start runs for each instance, so it cannot publish or disconnect: use timer"
+                    .into(),
             );
         }
         if self.deeds.len() >= DEEDS_MAX || self.deed_bytes >= DEED_BYTES_MAX {
             return Err(format!(
-                "one call publishes or disconnects at most {DEEDS_MAX} times, and up to 1 MiB"
+                "a call can publish or disconnect at most {DEEDS_MAX} times, and up to 1 MiB"
             ));
         }
         Ok(())

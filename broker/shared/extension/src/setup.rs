@@ -1,4 +1,4 @@
-//! One version of an extension as its guests see it: settings, grants and the world around them.
+//! The settings, permissions and environment shared by the guests of one extension version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,43 +12,43 @@ use mqtt_protocol::topic::matches;
 use crate::event::Event;
 use crate::journal::Journal;
 
-/// What a guest can learn of the world, and where its lines go.
+/// A guest's environment: broker information, clock, randomness and log output.
 pub trait Outside: Send + Sync {
     /// The broker's name.
     fn broker(&self) -> &str;
 
-    /// Whether the broker leads its cluster.
+    /// Whether the broker is the Raft leader.
     fn is_leader(&self) -> bool;
 
-    /// Unix nanoseconds. They never go back.
+    /// The time in Unix nanoseconds. It is monotonic.
     fn now_ns(&self) -> u64;
 
-    /// Fills the bytes with random ones; `false` if there are none.
+    /// Fills `bytes` with random data; `false` if none is available.
     fn random(&self, bytes: &mut [u8]) -> bool;
 
     /// The payload of a topic's retained message.
     fn retained(&self, topic: &str) -> Option<Vec<u8>>;
 
-    /// Shows a line that the extension's journal has taken, in its redacted form.
+    /// Outputs a redacted line that was added to the extension's log.
     fn log(&self, extension: &str, line: &ExtensionLine);
 }
 
-/// What all guests of one version share.
+/// State shared by all guests of one extension version.
 pub struct Setup {
-    /// Its table.
+    /// The extension's spec.
     pub spec: ExtensionSpec,
     /// The content of its secrets.
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// Its counters, log and store. They outlive the version.
     pub journal: Arc<Journal>,
-    /// The world.
+    /// The host environment.
     pub outside: Arc<dyn Outside>,
-    /// What a message that it makes must keep to.
+    /// Limits on the messages that the extension produces.
     pub limits: DecodeLimits,
 }
 
 impl Setup {
-    /// Whether the hooks `publish` and `deliver` get the topic's messages.
+    /// Whether the `publish` and `deliver` hooks apply to the topic.
     #[must_use]
     #[inline]
     pub fn sees(&self, topic: &str) -> bool {
@@ -58,20 +58,20 @@ impl Setup {
         }
     }
 
-    /// A secret. A text loses what an editor adds to it.
+    /// Looks up a secret. Text is trimmed of the characters that editors add.
     pub(crate) fn secret(&self, name: &str) -> Option<&[u8]> {
         let bytes = self.secrets.get(name)?;
         let text = str::from_utf8(bytes).map(|text| text.trim_start_matches('\u{feff}'));
         Some(text.map_or(bytes, |text| text.trim_end_matches(['\r', '\n']).as_bytes()))
     }
 
-    /// The present time in Unix milliseconds.
+    /// The current time in Unix milliseconds.
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.outside.now_ns() / 1_000_000
     }
 
-    /// Writes a line to the extension's log, unless too many come.
+    /// Writes a line to the extension's log, subject to the rate limit.
     pub fn log(&self, level: ExtensionLevel, text: &Sensitive) {
         if let Some(line) = self.journal.log(self.now_ms(), self.outside.broker(), level, text)
             && line.text != REDACTED
@@ -80,7 +80,7 @@ impl Setup {
         }
     }
 
-    /// Tells the extension's author of a mistake, once a minute at most.
+    /// Logs a warning for the extension's author, at most once per minute.
     pub fn hint(&self, text: impl Into<Sensitive>) {
         let text = text.into();
         if self.journal.is_new_hint(self.now_ms(), text.reveal()) {
@@ -88,14 +88,14 @@ impl Setup {
         }
     }
 
-    /// Notes that the event's call has failed.
+    /// Records that the event's call failed.
     pub fn fail(&self, event: &Event, why: &Sensitive) {
         let more = if why.is_redacted() { "; the extension's log has the full text" } else { "" };
         let pause = self.journal.fail(self.now_ms(), event, &format!("{why}{more}"));
         self.log(ExtensionLevel::Error, why);
         if let Some(pause) = pause {
             let (hook, seconds) = (event.hook(), pause.as_secs());
-            let text = format!("its hook {hook} keeps failing, and is paused for {seconds} s");
+            let text = format!("the {hook} hook keeps failing, and is paused for {seconds} s");
             self.log(ExtensionLevel::Warning, &text.into());
         }
     }

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) const KEY_BYTES_MAX: usize = 1_024;
-/// What an entry takes beside its key and its value.
+/// Overhead per entry, in addition to key and value.
 const ENTRY_BYTES: usize = 128;
-/// The expired entries that each write removes, whether it needs their room or not.
+/// Expired entries that each write removes, even if the store has free space.
 const SWEPT: usize = 2;
-/// The most that one write removes, so that its time is bounded.
+/// Maximum entries that one write removes, to bound its time.
 const SWEPT_MAX: usize = 512;
-/// The end of an entry that has none.
+/// The expiry time of an entry that never expires.
 const NEVER: u64 = u64::MAX;
 
-/// A value with its end in milliseconds.
+/// A value and its expiry time in milliseconds.
 type Entry = (Box<[u8]>, u64);
 
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Store {
     bytes: usize,
 }
 
-/// The end of an entry that lives so many seconds; 0: it has none.
+/// The expiry time for a TTL in seconds; 0 means no expiry.
 pub(crate) const fn end_after(now: u64, seconds: u32) -> u64 {
     if seconds == 0 { NEVER } else { now + seconds as u64 * 1_000 }
 }
@@ -33,7 +33,7 @@ impl Store {
         self.bytes
     }
 
-    /// A value and its end.
+    /// Returns a value and its expiry time.
     pub(crate) fn get(&self, now: u64, key: &[u8]) -> Option<(&[u8], u64)> {
         self.entries.get(key).filter(|(_, end)| now < *end).map(|(value, end)| (&**value, *end))
     }
@@ -45,7 +45,7 @@ impl Store {
         }
     }
 
-    /// Puts a value in. A full store refuses it and keeps what it has.
+    /// Stores a value. A full store rejects it and evicts no live entry.
     pub(crate) fn set(
         &mut self,
         now: u64,
@@ -54,7 +54,7 @@ impl Store {
         bytes_max: usize,
     ) -> Result<(), String> {
         if key.len() > KEY_BYTES_MAX {
-            return Err(format!("a key of the store has at most {KEY_BYTES_MAX} bytes"));
+            return Err(format!("a store key must be at most {KEY_BYTES_MAX} bytes"));
         }
         let size = |value: &[u8]| ENTRY_BYTES + key.len() + value.len();
         let fits = |store: &Self| {
@@ -70,7 +70,7 @@ impl Store {
         }
         if !fits(self) {
             return Err(
-                "the store is full: delete keys, give them a lifetime, or allow a larger one"
+                "the store is full: delete keys, set a lifetime on them, or raise its size limit"
                     .into(),
             );
         }

@@ -1,5 +1,5 @@
-//! What the runtimes of languages need: WASI with clock, randomness and output only, and the `abort`
-//! of AssemblyScript.
+//! Imports for language runtimes: a WASI subset (clock, randomness and output), and
+//! AssemblyScript's `abort`.
 
 use crate::abi::Import;
 use crate::host::{Arguments, Halt, Host, Memory};
@@ -10,15 +10,15 @@ const BAD_FILE: i64 = 8;
 const IO_ERROR: i64 = 29;
 const STDOUT: i64 = 1;
 const STDERR: i64 = 2;
-/// The `fdstat` of a character device with only the right to write. C flushes lines only to a terminal.
+/// The `fdstat` of a write-only character device. C line-buffers only on a terminal.
 const TERMINAL: [u8; 24] = {
     let mut status = [0; 24];
     (status[0], status[8]) = (2, 1 << 6);
     status
 };
-/// The buffers of one write. The guest repeats the write for the others.
+/// Maximum buffers per write. The guest retries with the remainder.
 const BUFFERS_MAX: i64 = 16;
-/// The fuel of one printed line.
+/// Fuel cost per printed line.
 const LINE_FUEL: u64 = 1_000;
 
 impl Host {
@@ -54,14 +54,16 @@ impl Host {
                 memory.put(first, &[0; 4])?;
                 memory.put(second, &[0; 4])?;
             }
-            // Nothing ever happens, so a guest that sleeps uses its fuel.
+            // No event ever fires, so a sleeping guest spins and consumes fuel.
             Import::Poll => memory.put(fourth, &[0; 4])?,
             Import::Arguments | Import::Variables | Import::Yield => {}
-            Import::Exit => return Err(Halt::Fault(format!("it exited with code {first}"))),
+            Import::Exit => {
+                return Err(Halt::Fault(format!("the module exited with code {first}")));
+            }
             Import::Abort => {
                 let (text, file) = (utf16(memory, first), utf16(memory, second));
-                self.complaint = format!("it aborted at {file}:{third}: {text}").into();
-                return Err(Halt::Fault("it called abort".into()));
+                self.complaint = format!("aborted at {file}:{third}: {text}").into();
+                return Err(Halt::Fault("the module called abort".into()));
             }
             _ => return Ok(BAD_FILE),
         }
@@ -79,7 +81,7 @@ impl Host {
             }
             if part.ends_with(b"\n") {
                 self.fuel += LINE_FUEL;
-                // The number of the file is that of the level: info, or warning.
+                // The file descriptor doubles as the log level: info or warning.
                 if let Err(why) = self.log(file, &self.line) {
                     self.setup.hint(why);
                 }
@@ -89,7 +91,7 @@ impl Host {
     }
 }
 
-/// A string of AssemblyScript. Its length in bytes stands before it.
+/// Reads an AssemblyScript string, which is preceded by its length in bytes.
 fn utf16(memory: &Memory<'_>, start: i64) -> String {
     let length = memory.get(start - 4, 4).ok().and_then(|bytes| bytes.try_into().ok());
     let length = length.map_or(0, u32::from_le_bytes).min(LINE_BYTES_MAX as u32);

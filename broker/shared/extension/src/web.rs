@@ -1,4 +1,4 @@
-//! HTTP requests of a guest: which may leave, and which redirects are followed.
+//! Outbound HTTP requests of guests: allowlist checks and redirect handling.
 
 use broker_config::http_server;
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING, UPGRADE};
@@ -8,29 +8,29 @@ use url::{Position, Url};
 use crate::event::{pairs, utf8};
 use crate::one_line;
 
-/// The longest body of a request or a response.
+/// Maximum size of a request or response body.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
-/// The most bytes of a URL, and of all headers.
+/// Maximum size of the URL, and of all headers.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 const REDIRECTS_MAX: u8 = 3;
 
 /// A server that an extension may call.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Server {
-    /// Whether it is called with TLS.
+    /// Whether the connection uses TLS.
     pub has_tls: bool,
     /// Its name in lower case, or its address without brackets.
     pub host: String,
     /// Its port.
     pub port: u16,
-    /// The header `Host`.
+    /// The `Host` header.
     pub authority: String,
 }
 
-/// A request to a listed server.
+/// An HTTP request to an allowed server.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// Where it goes.
+    /// The destination.
     pub server: Server,
     /// Its method.
     pub method: Method,
@@ -42,7 +42,7 @@ pub struct Request {
     redirects: u8,
 }
 
-/// The answer of a server.
+/// An HTTP response.
 #[derive(Debug, Clone, Default)]
 pub struct Response {
     /// Its status.
@@ -60,7 +60,9 @@ fn listed(url: &Url, allowed: &[String]) -> Result<Server, String> {
         || !url.username().is_empty()
         || url.password().is_some()
     {
-        return Err("the URL must begin with https:// or http://, and hold no credentials".into());
+        return Err(
+            "the URL must begin with https:// or http://, and contain no credentials".into()
+        );
     }
     let bracketed = url.host_str().unwrap_or_default();
     let host = bracketed.trim_matches(['[', ']']);
@@ -75,13 +77,15 @@ fn listed(url: &Url, allowed: &[String]) -> Result<Server, String> {
 }
 
 impl Request {
-    /// Checks what a guest has asked for.
+    /// Validates a guest's request.
     pub(crate) fn new(
         [method, url, list, body]: [&[u8]; 4],
         allowed: &[String],
     ) -> Result<Self, String> {
         if body.len() > BODY_BYTES_MAX || method.len() + url.len() + list.len() > HEAD_BYTES_MAX {
-            return Err("a request has at most 16 KiB of URL and headers, and 1 MiB of body".into());
+            return Err(
+                "a request is limited to 16 KiB of URL and headers, and a 1 MiB body".into()
+            );
         }
         let url =
             Url::parse(utf8(url, "URL")?).map_err(|why| format!("the URL is invalid: {why}"))?;
@@ -93,7 +97,7 @@ impl Request {
             let invalid = || format!("the header {:?} is invalid", one_line(name.as_bytes(), 100));
             let name = HeaderName::try_from(name).map_err(|_| invalid())?;
             if [HOST, CONTENT_LENGTH, TRANSFER_ENCODING, CONNECTION, UPGRADE].contains(&name) {
-                return Err(format!("the broker sets the header {name}: leave it out"));
+                return Err(format!("the broker sets the header {name}: omit it"));
             }
             headers.append(name, HeaderValue::try_from(value).map_err(|_| invalid())?);
         }
@@ -106,7 +110,7 @@ impl Request {
         &self.url[Position::BeforePath..Position::AfterQuery]
     }
 
-    /// The request that a redirect leads to; `None` if the response is the answer.
+    /// The request that follows a redirect; `None` if the response is final.
     pub(crate) fn redirected(
         mut self,
         response: &Response,

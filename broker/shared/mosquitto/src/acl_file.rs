@@ -1,10 +1,9 @@
-//! An ACL file: `user`, `topic` and `pattern` lines. Pure.
+//! Parser for Mosquitto ACL files: `user`, `topic` and `pattern` lines. Pure.
 //!
-//! `topic` lines before the first `user` line are for clients without a user name, and for them
-//! only; those after it for that user. `pattern` lines are for every client, wherever they stand.
-//! Each list is asked in turn, first the client's own, then the patterns; in a list what denies comes
-//! first. What nothing matches is denied, but anybody may subscribe to anything: what is delivered
-//! is checked instead.
+//! `topic` lines apply to the preceding `user`, or only to anonymous clients if there is none.
+//! `pattern` lines apply to every client, wherever they appear. The client's own rules are
+//! evaluated before the patterns, with deny rules first in each list. The default is to deny, but
+//! subscribing is always allowed: deliveries are checked instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,28 +17,28 @@ use crate::fault::{Fault, Faults};
 use crate::translate::Warning;
 use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
-/// What a line allows or denies.
+/// The access type of a rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// To receive.
+    /// Allows receiving.
     Read,
-    /// To publish.
+    /// Allows publishing.
     Write,
-    /// Both.
+    /// Allows receiving and publishing.
     ReadWrite,
-    /// Neither.
+    /// Denies receiving and publishing.
     Deny,
-    /// To subscribe, without receiving. Only mosquitto-go-auth knows it.
+    /// Allows subscribing, but not receiving. Specific to mosquitto-go-auth.
     Subscribe,
-    /// To read the past of a stream, as far as other lines let it receive. Only Dunlin knows it.
+    /// Allows stream replay of topics that other rules allow receiving. Specific to Dunlin.
     Replay,
 }
 
-/// The program that a file was written for.
+/// The syntax variant of an ACL file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Mosquitto,
-    /// It knows tabs and `subscribe`. Its `topic` lines before the first user are patterns.
+    /// Accepts tabs and `subscribe`. `topic` lines before the first user are patterns.
     GoAuth,
 }
 
@@ -55,15 +54,15 @@ impl Dialect {
 /// A `topic` or `pattern` line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AclRule {
-    /// What it allows or denies.
+    /// The access type.
     pub access: Access,
-    /// For which topics; in patterns `%u` and `%c` stand for the names of the client, also within a
-    /// level. In `topic` lines they are plain text.
+    /// The topic filter. In patterns, `%u` and `%c` expand to the username and client ID, even
+    /// within a level. In `topic` lines they are literal.
     pub topic: String,
 }
 
 impl AclRule {
-    /// Finds a mistaken placeholder. A denial with another broker's then applies to any value.
+    /// Finds a wrong placeholder. In a deny rule, another broker's placeholder matches any value.
     fn check_placeholders(&mut self, is_pattern: bool) -> Option<Mistake> {
         let names = if is_pattern { Substitution::Anywhere } else { Substitution::Nowhere };
         let mistake = Mistake::in_topic(&self.topic, self.access != Access::Deny, names)?;
@@ -77,33 +76,33 @@ impl AclRule {
 /// An ACL file, in the order of its lines.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFile {
-    /// For clients without a user name.
+    /// Rules for anonymous clients.
     pub anonymous: Vec<AclRule>,
-    /// For users.
+    /// Rules by username.
     pub users: BTreeMap<String, Vec<AclRule>>,
-    /// For everybody.
+    /// Rules for all clients.
     pub patterns: Vec<AclRule>,
-    /// Each line that is left out or has a mistaken placeholder, and why. No denial is left out.
+    /// Warnings for ignored lines and wrong placeholders. Deny rules are never ignored.
     pub warnings: Vec<Warning>,
 }
 
-/// Whose `topic` lines follow.
+/// The owner of the following `topic` lines.
 #[derive(Debug, Clone, Default)]
 enum Current {
-    /// Those of clients without a user name.
+    /// Anonymous clients.
     #[default]
     Anonymous,
-    /// Those of this user.
+    /// The named user.
     User(String),
-    /// Those of a name that no client can have.
+    /// A username that no client can have.
     Nobody,
 }
 
-/// What is wrong with a line.
+/// An error in one line.
 enum Problem {
-    /// It can't be held to.
+    /// The line cannot be enforced.
     Refused(String),
-    /// It is unreadable, and leaving it out grants nothing.
+    /// The line is unreadable, and ignoring it grants no access.
     Void(String),
 }
 
@@ -114,10 +113,10 @@ impl From<String> for Problem {
 }
 
 impl AclFile {
-    /// Reads an ACL file; `path` is how messages name it.
+    /// Parses an ACL file. `path` is used in messages.
     ///
     /// # Errors
-    /// Every line that says nothing that can be held to.
+    /// One error for each line that cannot be enforced.
     pub fn read(path: &str, text: &str) -> Result<Self, Faults> {
         Self::read_as(Dialect::Mosquitto, path, text)
     }
@@ -140,7 +139,7 @@ impl AclFile {
                 }
                 Err(Problem::Refused(problem)) => faults.push(Fault::Line { at: at(), problem }),
                 Err(Problem::Void(problem)) => {
-                    let message = format!("{problem}; the line is left out");
+                    let message = format!("{problem}; the line is ignored");
                     file.warnings.push(Warning { at: Some(at()), message });
                 }
             }
@@ -179,7 +178,9 @@ impl AclFile {
                     Current::User(user) => self.users.entry(user.clone()).or_default().push(rule),
                     // Without this line, a pattern could grant the topic to the intended user.
                     Current::Nobody if rule.access == Access::Deny => {
-                        return Err(format!("the user of this denial: {UNREADABLE_ADVICE}").into());
+                        return Err(
+                            format!("the user of this deny rule: {UNREADABLE_ADVICE}").into()
+                        );
                     }
                     Current::Nobody => {}
                 }
@@ -189,15 +190,15 @@ impl AclFile {
                 mistake = rule.check_placeholders(true);
                 self.patterns.push(rule);
             }
-            // Of a password file, which was taken for this one.
+            // Probably a password file, specified by mistake.
             _ if word.contains([':', '$']) => {
-                let problem = "the line is none of user, topic and pattern; is this the ACL file?";
+                let problem = "expected a user, topic or pattern line; is this the ACL file?";
                 return Err(problem.to_owned().into());
             }
             _ => {
                 return Err(format!(
-                    "{word:?} is none of user, topic and pattern, each with one space after it; \
-                     correct the line, or begin a comment with `#`"
+                    "{word:?} is not user, topic or pattern followed by one space; correct the \
+                     line, or start a comment with `#`"
                 )
                 .into());
             }
@@ -207,10 +208,10 @@ impl AclFile {
 
     fn user(&mut self, name: &str) -> Result<Current, Problem> {
         if name.is_empty() {
-            return Err("user has no name; write one".to_owned().into());
+            return Err("user has no name; add one".to_owned().into());
         }
         if name.chars().any(char::is_control) {
-            return Err("the user name holds a control character; remove it".to_owned().into());
+            return Err("the username contains a control character; remove it".to_owned().into());
         }
         self.users.entry(name.to_owned()).or_default();
         Ok(Current::User(name.to_owned()))
@@ -218,7 +219,7 @@ impl AclFile {
 }
 
 fn rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
-    // The access may be left out, unless the topic holds a space.
+    // The access type is optional unless the topic contains a space.
     let (access, topic) = match text.split_once(dialect.blanks()) {
         None => (Access::ReadWrite, text),
         Some((word, topic)) => {
@@ -231,8 +232,8 @@ fn rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
                 "subscribe" if dialect == Dialect::GoAuth => Access::Subscribe,
                 _ => {
                     return Err(format!(
-                        "{word:?} is none of read, write, readwrite, replay and deny; write one before a \
-                         topic that holds a space"
+                        "{word:?} is not read, write, readwrite, replay or deny; a topic that \
+                         contains a space must follow one of these"
                     )
                     .into());
                 }
@@ -241,7 +242,7 @@ fn rule(dialect: Dialect, kind: &str, text: &str) -> Result<AclRule, Problem> {
         }
     };
     if topic.is_empty() {
-        return Err(format!("{kind} has no topic; write one").into());
+        return Err(format!("{kind} has no topic; add one").into());
     }
     validate_filter(topic).map_err(|error| format!("{kind} {topic:?}: {error}"))?;
     if topic.contains(UNREADABLE) {

@@ -26,7 +26,7 @@ fn a_user_who_is_named_again_keeps_what_was_said_before() {
 
 #[test]
 fn no_password_is_shown_when_a_password_file_is_taken_for_it() {
-    let expected = "acl:1: the line is none of user, topic and pattern; is this the ACL file?";
+    let expected = "acl:1: expected a user, topic or pattern line; is this the ACL file?";
     assert_eq!(problems("bob:$7$101$secret$hash\n"), [expected]);
     assert_eq!(problems("bob:secret\n"), [expected]);
 }
@@ -37,16 +37,16 @@ fn every_bad_line_is_named_with_what_to_write() {
     assert_eq!(
         problems(text),
         [
-            "acl:1: topic has no topic; write one",
-            "acl:2: \"foo\" is none of read, write, readwrite, replay and deny; write one before a topic \
-             that holds a space",
-            "acl:3: topic \"a/#/b\": `#` must stand alone in the last level, as in `a/b/#`",
-            "acl:4: user has no name; write one",
-            "acl:5: \"patern\" is none of user, topic and pattern, each with one space after it; \
-             correct the line, or begin a comment with `#`",
-            "acl:6: \"topic\\tread\" is none of user, topic and pattern, each with one space after \
-             it; correct the line, or begin a comment with `#`",
-            "acl:7: the user name holds a control character; remove it",
+            "acl:1: topic has no topic; add one",
+            "acl:2: \"foo\" is not read, write, readwrite, replay or deny; a topic that contains a \
+             space must follow one of these",
+            "acl:3: topic \"a/#/b\": `#` must occupy the entire last level, as in `a/b/#`",
+            "acl:4: user has no name; add one",
+            "acl:5: \"patern\" is not user, topic or pattern followed by one space; correct the \
+             line, or start a comment with `#`",
+            "acl:6: \"topic\\tread\" is not user, topic or pattern followed by one space; correct \
+             the line, or start a comment with `#`",
+            "acl:7: the username contains a control character; remove it",
         ]
     );
 }
@@ -73,8 +73,8 @@ fn a_line_that_nothing_can_match_is_left_out_and_told() {
     assert_eq!(
         warnings,
         [
-            format!("acl:3: topic \"f\u{FFFD}r\": {advice}; the line is left out"),
-            format!("acl:7: user \"J\u{FFFD}rg\" and its topics: {advice}; the line is left out"),
+            format!("acl:3: topic \"f\u{FFFD}r\": {advice}; the line is ignored"),
+            format!("acl:7: user \"J\u{FFFD}rg\" and its topics: {advice}; the line is ignored"),
         ]
     );
 }

@@ -1,8 +1,8 @@
-//! Dynamic security beside a password or ACL file. Pure.
+//! Merges dynamic security with a password or ACL file. Pure.
 //!
-//! Mosquitto asks the plugin first, and the files about what it leaves open. The plugin decides over the
-//! password of a client that has one there. It decides over a topic if one of its rules matches, or if its
-//! default allows. It decides nothing for a user whom it doesn't know.
+//! Mosquitto consults the plugin first, and the files if it defers. The plugin checks the password
+//! of clients that have one there. It decides topic access if a rule matches or its default allows.
+//! It always defers for unknown users.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,13 +12,13 @@ use broker_policy::{Client, Group, Record, Role, RoleAssignment, Settings};
 
 use crate::policy::{ANONYMOUS_GROUP, PATTERN_ROLE};
 
-/// The role with the plugin's default access, and the group of clients that only the plugin knows.
+/// The role with the plugin's default access, and the group of plugin-only clients.
 const DEFAULTS: &str = "mosquitto:default-access";
-/// Before a user's name: the group that adds its lines of the ACL file. The audit trail shows these names.
+/// Prefix of the per-user group for ACL file rules. These names appear in the audit trail.
 const OWN_LINES: &str = "mosquitto:acl-file-of-user:";
 
-/// Joins the records of a document and those of the files. Without an ACL file, `files` must have those of
-/// an empty one.
+/// Merges the document's records with the files' records. Without an ACL file, `files` must contain
+/// the records of an empty one.
 pub(crate) fn join(document: Vec<Record>, files: Vec<Record>, has_acl_file: bool) -> Vec<Record> {
     let plugin = document.iter().find_map(|record| match record {
         Record::Settings(settings) => Some(settings.clone()),
@@ -69,7 +69,7 @@ pub(crate) fn join(document: Vec<Record>, files: Vec<Record>, has_acl_file: bool
     records
 }
 
-/// Adds a client of the plugin, with a last group for what the plugin leaves open.
+/// Adds a plugin client, with a lowest-priority group for decisions that the plugin defers.
 fn add_client(mut client: Client, in_files: Option<Client>, records: &mut Vec<Record>) {
     let mut name = DEFAULTS.to_owned();
     if let Some(listed) = in_files {
@@ -85,7 +85,7 @@ fn add_client(mut client: Client, in_files: Option<Client>, records: &mut Vec<Re
     records.push(Record::Client(client));
 }
 
-/// A group that asks the roles of the `plugin`, then its default access, then the roles of the `files`.
+/// A group that evaluates the `plugin` roles, the default access, then the `files` roles.
 fn group(name: &str, plugin: &[RoleAssignment], files: &[RoleAssignment]) -> Record {
     let defaults = [RoleAssignment::new(DEFAULTS)];
     let roles = plugin.iter().chain(&defaults).chain(files).zip(descending());

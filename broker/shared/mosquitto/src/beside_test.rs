@@ -1,4 +1,4 @@
-//! Dynamic security beside the files. The expected decisions are those that Mosquitto 2.0.11 made.
+//! Tests for dynamic security merged with files, against Mosquitto 2.0.11's decisions.
 
 use broker_policy::{Action, Policy};
 

@@ -93,8 +93,8 @@ fn what_can_not_be_read_is_told_with_the_line_that_asks_for_it() {
     assert_eq!(
         faults,
         "m.conf:1: gone: no such folder\n\
-         m.conf:2: include_dir has no value; write one after it\n\
-         d/a.conf:1: include_dir counts in the main file only; move the line there\n\
+         m.conf:2: include_dir has no value; add one\n\
+         d/a.conf:1: include_dir is only allowed in the main file; move the line there\n\
          m.conf:4: the line is longer than 66000 bytes; split it"
     );
     assert_eq!(lines(&mut Files::default()).1, "m.conf: no such file");

@@ -1,4 +1,4 @@
-//! The file of the dynamic-security plugin -> records, with the plugin's habits. Pure.
+//! Converts a dynamic-security file to records that reproduce the plugin's behaviour. Pure.
 
 use broker_policy::document::{DocumentError, import, line_of};
 use broker_policy::{Acl, AclType, Group, Record, placeholder};
@@ -8,10 +8,10 @@ use crate::fault::{Fault, Faults};
 use crate::policy::{ANONYMOUS_GROUP, Named, PolicyTexts, ReadPolicy};
 use crate::translate::Warning;
 
-/// Reads the document. An entry that makes no sense is left out and told, as with Mosquitto.
+/// Parses the document. As in Mosquitto, invalid entries are skipped with a warning.
 ///
 /// # Errors
-/// The text is no JSON object.
+/// The text is not a JSON object.
 pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
     let at = |line| Position { file: file.path.into(), line };
     let imported = import(file.text).map_err(|error| {
@@ -30,9 +30,9 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
     let warnings = imported.skipped.iter().map(|entry| {
         let outcome = match (imported.denials.contains(&entry.path), entry.path.contains("/acls/"))
         {
-            (true, true) => "it denies all that it could mean until you correct it",
-            (true, false) => "this is left out, although it denies access: correct it",
-            (false, _) => "this is left out",
+            (true, true) => "it is applied as the broadest matching deny rule until you correct it",
+            (true, false) => "the entry is ignored, although it denies access: correct it",
+            (false, _) => "the entry is ignored",
         };
         Warning {
             at: Some(at(line_of(file.text, &entry.path))),
@@ -49,8 +49,8 @@ pub(crate) fn read(file: Named<'_>, texts: &PolicyTexts<'_>) -> Result<ReadPolic
     Ok(ReadPolicy { records, warnings })
 }
 
-/// Turns records of a document, all or some, into records that are enforced as the plugin would.
-/// `names_users`: a listener takes user names from certificates, for which Mosquitto asks no plugin.
+/// Adapts some or all of a document's records to the plugin's semantics. `names_users`: a listener
+/// takes usernames from certificates, for which Mosquitto consults no plugin.
 pub fn adapt_document(records: &mut Vec<Record>, admits_anonymous: bool, names_users: bool) {
     for record in records.iter_mut() {
         match record {
@@ -70,9 +70,8 @@ fn allows_every_subscription(acl: &Acl) -> bool {
     acl.allow && acl.acl_type == AclType::SubscribePattern && acl.topic == "#"
 }
 
-/// To the plugin a wildcard at the beginning of a Topic Filter covers topics that begin with `$`,
-/// where a client subscribes or unsubscribes: `#` stands for `$SYS/#` too, and for shared
-/// subscriptions. What it then receives is asked for each message.
+/// In the plugin's subscribe and unsubscribe ACLs, a leading wildcard also matches `$` topics: `#`
+/// covers `$SYS/#` and shared subscriptions. Each delivery is still checked.
 fn add_dollar_topics(acls: &mut Vec<Acl>) {
     let mut all: Vec<Acl> = Vec::with_capacity(acls.len());
     for acl in acls.iter() {
@@ -81,7 +80,7 @@ fn add_dollar_topics(acls: &mut Vec<Acl>) {
             continue;
         }
         let more = match acl.topic.split_once('/') {
-            // Allowing `$share/#` would open a way around each denial: see `extends_to_shared`.
+            // Allowing `$share/#` would bypass every deny rule: see `extends_to_shared`.
             None if allows_every_subscription(acl) => vec!["$SYS/#".to_owned()],
             None if acl.topic == "#" => vec!["$SYS/#".to_owned(), "$share/#".to_owned()],
             Some(("+", rest)) => vec![format!("$SYS/{rest}")],
@@ -97,7 +96,7 @@ fn add_dollar_topics(acls: &mut Vec<Acl>) {
     *acls = all;
 }
 
-/// Whether clients without a name come in is `allow_anonymous`; the document only says what they may.
+/// `allow_anonymous` admits anonymous clients; the document only sets their permissions.
 fn admit_anonymous(records: &mut Vec<Record>, admits_anonymous: bool) {
     let settings = records.iter_mut().find_map(|record| match record {
         Record::Settings(settings) => Some(settings),

@@ -62,8 +62,8 @@ fn an_entry_that_makes_no_sense_is_left_out_and_told_with_its_line() {
     assert_eq!(
         warnings,
         [
-            "ds.json:4: clients[1]: its username is missing or empty; this is left out",
-            "ds.json:7: client \"c\": it names the role \"gone\", which is not there; this is left out",
+            "ds.json:4: clients[1]: its username is missing or empty; the entry is ignored",
+            "ds.json:7: client \"c\": the role \"gone\" does not exist; the entry is ignored",
         ]
     );
 }

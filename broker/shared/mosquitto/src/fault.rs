@@ -1,20 +1,20 @@
-//! What is wrong with a file. Each message says where, and what to change.
+//! Errors in Mosquitto's files. Each message includes the location and a remedy.
 
 use std::fmt;
 
 use crate::conf::Position;
 
-/// One thing that is wrong.
+/// An error in a Mosquitto configuration, password or ACL file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// A file or a folder can't be read.
+    /// A file or directory cannot be read.
     #[error("{}{path}: {reason}", place(at))]
     Unreadable {
-        /// The line that names it.
+        /// The line that refers to it.
         at: Option<Position>,
         /// The file.
         path: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// A line is too long.
@@ -22,27 +22,27 @@ pub enum Fault {
     LineTooLong {
         /// The line.
         at: Position,
-        /// The most.
+        /// The limit.
         max: usize,
     },
     /// There are too many lines.
     #[error("{at}: the configuration has more than {max} lines; shorten it")]
     TooManyLines {
-        /// The first one too many.
+        /// The first line over the limit.
         at: Position,
-        /// The most.
+        /// The limit.
         max: usize,
     },
     /// There are too many files.
-    #[error("{at}: the configuration has more than {max} files; put some together")]
+    #[error("{at}: the configuration has more than {max} files; merge some of them")]
     TooManyFiles {
         /// The line that includes them.
         at: Position,
-        /// The most.
+        /// The limit.
         max: usize,
     },
     /// An included file includes others.
-    #[error("{at}: include_dir counts in the main file only; move the line there")]
+    #[error("{at}: include_dir is only allowed in the main file; move the line there")]
     NestedInclude {
         /// The line.
         at: Position,
@@ -54,31 +54,31 @@ pub enum Fault {
         at: Position,
         /// The directive.
         name: String,
-        /// The known one that is nearest.
+        /// The most similar known directive.
         nearest: Option<&'static str>,
     },
-    /// Nothing follows the directive.
-    #[error("{at}: {name} has no value; write one after it")]
+    /// The directive has no value.
+    #[error("{at}: {name} has no value; add one")]
     NoValue {
         /// The line.
         at: Position,
         /// The directive.
         name: String,
     },
-    /// The value is not what the directive takes.
-    #[error("{at}: {name} {:?}: {expected} is expected", broker_redact::url(value))]
+    /// The value is invalid.
+    #[error("{at}: {name} {:?}: expected {expected}", broker_redact::url(value))]
     Value {
         /// The line.
         at: Position,
         /// The directive.
         name: &'static str,
-        /// What stands there.
+        /// The actual value.
         value: String,
-        /// What should, with its article.
+        /// A noun phrase that describes the expected value.
         expected: String,
     },
-    /// A directive that stands once stands twice.
-    #[error("{at}: {name} is given a second time, after {first}; remove one of the lines")]
+    /// A non-repeatable directive is repeated.
+    #[error("{at}: {name} is already set at {first}; remove one of the lines")]
     Duplicate {
         /// The second line.
         at: Position,
@@ -87,24 +87,24 @@ pub enum Fault {
         /// The first line.
         first: Position,
     },
-    /// The directive belongs to something that no line before it begins.
-    #[error("{at}: {name} belongs after a line {needs:?}; move it there")]
+    /// The directive is outside its section.
+    #[error("{at}: {name} must follow a {needs:?} line; move it there")]
     Misplaced {
         /// The line.
         at: Position,
         /// The directive.
         name: &'static str,
-        /// The directive that must stand before.
+        /// The directive that must precede it.
         needs: &'static str,
     },
-    /// Ignoring the line would make the broker less safe, and it can't be honoured.
-    #[error("{at}: {name} can't be honoured, and the broker does not start without it: {why}")]
+    /// The line cannot be applied, and ignoring it would weaken security.
+    #[error("{at}: {name} cannot be applied or safely ignored: {why}")]
     Refused {
         /// The line.
         at: Position,
         /// The directive.
         name: String,
-        /// Why, and what to do.
+        /// The cause and remedy.
         why: String,
     },
     /// A line of a password or ACL file is wrong.
@@ -112,13 +112,13 @@ pub enum Fault {
     Line {
         /// The line.
         at: Position,
-        /// What is wrong, and what to write.
+        /// The problem and remedy.
         problem: String,
     },
 }
 
 impl Fault {
-    /// What Mosquitto says of it, which scripts look for; `None`: it has no words of its own.
+    /// Mosquitto's message for this error, if it has one. Scripts match these.
     #[must_use]
     pub fn in_mosquittos_words(&self) -> Option<String> {
         let (at, words) = match self {
@@ -144,15 +144,15 @@ impl Fault {
     }
 }
 
-/// Everything that is wrong, in the order of the lines; one message a line when shown.
+/// All errors in line order, displayed one per line.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Faults(pub Vec<Fault>);
 
 impl Faults {
-    /// `Ok` when nothing is wrong.
+    /// Returns `Ok` if there are no errors.
     ///
     /// # Errors
-    /// Itself, when something is.
+    /// `self`, if it is not empty.
     pub fn into_result(self) -> Result<(), Self> {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
@@ -180,6 +180,6 @@ fn advice(name: &str, nearest: Option<&str>) -> String {
     }
     match nearest {
         Some(nearest) => format!("did you mean {nearest:?}?"),
-        None => "Mosquitto has none of this name: remove the line".to_owned(),
+        None => "Mosquitto has no such directive: remove the line".to_owned(),
     }
 }

@@ -77,7 +77,7 @@ fn a_misspelled_acl_query_gets_two_warnings() {
     assert_eq!(
         warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
         [
-            "m:3: auth_opt_pg_aclquery: it is absent, so users may use every topic, as with go-auth",
+            "m:3: auth_opt_pg_aclquery: not set, so users may use every topic, as with go-auth",
             "m:5: auth_opt_pg_acl_query: no backend in use reads this option; correct or remove it",
         ]
     );

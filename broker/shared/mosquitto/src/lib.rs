@@ -1,13 +1,13 @@
-//! Reads what a Mosquitto is run with: `mosquitto.conf` and the files beside it.
+//! Parses and translates `mosquitto.conf` and the files that it refers to.
 //!
-//! Pure: the caller hands in the texts through a [`Source`]. [`conf::read`] gives the lines of a
-//! configuration with those it includes, [`MosquittoConfig`] is what they say, checked line by
-//! line, and [`translate`] gives the broker's own configuration with a [`Warning`] for each thing that
-//! will not be as it was. Whatever would make the broker less safe when it is ignored is a
-//! [`Fault`], with file and line. [`policy_records`] reads the password, ACL and dynamic-security
-//! files, and [`read_database`] reads `mosquitto.db` or the SQLite plugin's file.
+//! Pure: the caller supplies files through a [`Source`]. [`conf::read`] returns the lines with
+//! includes resolved, [`MosquittoConfig`] is their validated model, and [`translate`] produces the
+//! broker configuration, with a [`Warning`] for each difference in behaviour. A setting that cannot
+//! be safely ignored is a [`Fault`], with file and line. [`policy_records`] reads the password, ACL
+//! and dynamic-security files, and [`read_database`] reads `mosquitto.db` or the SQLite plugin's
+//! file.
 //!
-//! Behaviour is that of Mosquitto 2.0.11, as observed; directives are those up to 2.1.
+//! Follows the observed behaviour of Mosquitto 2.0.11, and accepts directives up to 2.1.
 
 mod acl_file;
 mod beside;

@@ -95,7 +95,7 @@ fn every_fault_is_told_with_its_line_and_what_to_write() {
         ),
         (
             "\nzzzzzzzzzzzzzzzzzzzzzzzzzzzzzz 1",
-            "m.conf:2: unknown directive \"zzzzzzzzzzzzzzzzzzzzzzzzzzzzzz\"; Mosquitto has none of this name: remove the line",
+            "m.conf:2: unknown directive \"zzzzzzzzzzzzzzzzzzzzzzzzzzzzzz\"; Mosquitto has no such directive: remove the line",
         ),
         (
             "listener\t1883",
@@ -107,45 +107,42 @@ fn every_fault_is_told_with_its_line_and_what_to_write() {
         ),
         (
             "LISTENER 1883",
-            "m.conf:1: unknown directive \"LISTENER\"; Mosquitto has none of this name: remove the line",
+            "m.conf:1: unknown directive \"LISTENER\"; Mosquitto has no such directive: remove the line",
         ),
-        ("listener", "m.conf:1: listener has no value; write one after it"),
+        ("listener", "m.conf:1: listener has no value; add one"),
         (
             "listener abc",
-            "m.conf:1: listener \"abc\": a port, and after it an address if only that one is to be bound, is expected",
+            "m.conf:1: listener \"abc\": expected a port, optionally followed by a bind address",
         ),
         (
             "listener 99999",
-            "m.conf:1: listener \"99999\": a port, and after it an address if only that one is to be bound, is expected",
+            "m.conf:1: listener \"99999\": expected a port, optionally followed by a bind address",
         ),
-        ("listener 0", "m.conf:1: listener \"0\": a port other than 0 is expected"),
-        ("allow_anonymous maybe", "m.conf:1: allow_anonymous \"maybe\": true or false is expected"),
-        ("persistence yes", "m.conf:1: persistence \"yes\": true or false is expected"),
+        ("listener 0", "m.conf:1: listener \"0\": expected a port other than 0"),
+        ("allow_anonymous maybe", "m.conf:1: allow_anonymous \"maybe\": expected true or false"),
+        ("persistence yes", "m.conf:1: persistence \"yes\": expected true or false"),
         (
             "max_packet_size 3",
-            "m.conf:1: max_packet_size \"3\": a number from 20 to 2147483647 is expected",
+            "m.conf:1: max_packet_size \"3\": expected a number from 20 to 2147483647",
         ),
-        (
-            "max_queued_messages x",
-            "m.conf:1: max_queued_messages \"x\": a whole number is expected",
-        ),
+        ("max_queued_messages x", "m.conf:1: max_queued_messages \"x\": expected an integer"),
         (
             "max_keepalive 70000",
-            "m.conf:1: max_keepalive \"70000\": a number from 0 to 65535 is expected",
+            "m.conf:1: max_keepalive \"70000\": expected a number from 0 to 65535",
         ),
         (
             "protocol foo",
-            "m.conf:1: protocol \"foo\": one of http_api, mqtt and websockets is expected",
+            "m.conf:1: protocol \"foo\": expected one of http_api, mqtt or websockets",
         ),
         (
             "acl_file a\nacl_file b",
-            "m.conf:2: acl_file is given a second time, after m.conf:1; remove one of the lines",
+            "m.conf:2: acl_file is already set at m.conf:1; remove one of the lines",
         ),
-        ("address 1.2.3.4", "m.conf:1: address belongs after a line \"connection\"; move it there"),
-        ("plugin_opt_x y", "m.conf:1: plugin_opt_* belongs after a line \"plugin\"; move it there"),
+        ("address 1.2.3.4", "m.conf:1: address must follow a \"connection\" line; move it there"),
+        ("plugin_opt_x y", "m.conf:1: plugin_opt_* must follow a \"plugin\" line; move it there"),
         (
             "listener 1\ntls_engine a",
-            "m.conf:2: tls_engine can't be honoured, and the broker does not start without it: keys in an engine are not supported; give the key in a PEM file",
+            "m.conf:2: tls_engine cannot be applied or safely ignored: OpenSSL engine keys are not supported; provide the key in a PEM file",
         ),
     ] {
         assert_eq!(build(text).faults.to_string(), expected, "{text}");

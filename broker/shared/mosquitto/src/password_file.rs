@@ -1,7 +1,7 @@
-//! A password file: `name:hash`, a line each. Pure.
+//! Parser for password files, with one `name:hash` per line. Pure.
 //!
-//! As with Mosquitto, a line that can't be used keeps out the user whom it is about and nobody else,
-//! and of two lines for one user the later counts. Each such line is told.
+//! As in Mosquitto, an invalid line locks out only its own user, and the last line for a user wins.
+//! Both cases produce a warning.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +17,16 @@ use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 pub struct PasswordEntry {
     /// The user's name.
     pub username: String,
-    /// What is kept of the password.
+    /// The stored credential.
     pub password: StoredPassword,
 }
 
-/// What a password is checked by. A user may have a line of each kind.
+/// A stored credential. A user may have one line of each kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoredPassword {
-    /// Where it is sent in CONNECT.
+    /// For a password sent in CONNECT.
     Hash(PasswordHash),
-    /// Where it is proved by SCRAM-SHA-256. Not in Mosquitto's files: `mqtt-broker scram-password`
-    /// and PostgreSQL write it.
+    /// For SCRAM-SHA-256. Written by `mqtt-broker scram-password` and PostgreSQL, not Mosquitto.
     Scram(ScramCredential),
 }
 
@@ -37,16 +36,16 @@ impl PasswordEntry {
     }
 }
 
-/// What a password file holds.
+/// A parsed password file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PasswordFile {
     /// The users who may log in, in the order of their lines.
     pub entries: Vec<PasswordEntry>,
-    /// Each line that is left out, and why.
+    /// A warning for each ignored line.
     pub warnings: Vec<Warning>,
 }
 
-/// Reads a password file; `path` is how messages name it.
+/// Parses a password file. `path` is used in messages.
 pub fn read_password_file(path: &str, text: &str) -> PasswordFile {
     read_hashes(path, text, PasswordHash::parse_any)
 }
@@ -54,11 +53,11 @@ pub fn read_password_file(path: &str, text: &str) -> PasswordFile {
 /// Reads the hash of one line.
 pub(crate) type ParseHash = fn(&str) -> Result<PasswordHash, PasswordError>;
 
-/// As [`read_password_file`], with the forms of hashes that `parse` knows.
+/// Like [`read_password_file`], with the hash formats that `parse` supports.
 pub(crate) fn read_hashes(path: &str, text: &str, parse: ParseHash) -> PasswordFile {
     let name: Arc<str> = path.into();
     let mut file = PasswordFile::default();
-    // By user and kind: the line, and the place among the entries.
+    // Maps user and credential kind to line number and entry index.
     let mut seen: BTreeMap<(String, bool), (u32, usize)> = BTreeMap::new();
     for (index, line) in text.split('\n').enumerate() {
         let number = u32::try_from(index + 1).unwrap_or(u32::MAX);
@@ -72,7 +71,7 @@ pub(crate) fn read_hashes(path: &str, text: &str, parse: ParseHash) -> PasswordF
         let entry = match entry(line, parse) {
             Ok(entry) => entry,
             Err(problem) => {
-                warn(number, format!("{problem}; the line is left out"));
+                warn(number, format!("{problem}; the line is ignored"));
                 continue;
             }
         };
@@ -82,7 +81,7 @@ pub(crate) fn read_hashes(path: &str, text: &str, parse: ParseHash) -> PasswordF
                 let username = &entry.username;
                 warn(
                     *first,
-                    format!("user {username:?} stands in line {number} again, which counts"),
+                    format!("user {username:?} is overridden by a duplicate on line {number}"),
                 );
                 *first = number;
                 file.entries[*place] = entry;
@@ -103,10 +102,10 @@ fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
     let (username, rest) = line.split_once(':').unwrap_or((line, ""));
     let username = username.trim();
     if username.is_empty() {
-        return Err("the line has no user name before `:`; write one".to_owned());
+        return Err("the line has no username before `:`; add one".to_owned());
     }
     if username.chars().any(char::is_control) {
-        return Err("the user name holds a control character; remove it".to_owned());
+        return Err("the username contains a control character; remove it".to_owned());
     }
     if username.contains(UNREADABLE) {
         return Err(format!("user {username:?}: {UNREADABLE_ADVICE}"));
@@ -120,20 +119,18 @@ fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
             Err(error) => Err(format!("user {username:?}: {error}")),
         };
     }
-    // Mosquitto reads up to a further colon, which no hash holds.
+    // Mosquitto reads up to the next colon; hashes contain none.
     let text = rest.split(':').next().unwrap_or_default().trim();
     let hash = parse(text);
     if hash.is_err() && has_colon_in_name(rest) {
         return Err(
-            "a colon ends the user name, so nobody can log in by one that holds it, such as a \
-                    MAC address; choose another name"
+            "a username must not contain a colon (as a MAC address does), because the colon is the \
+             field separator; choose another name"
                 .to_owned(),
         );
     }
     if text.is_empty() {
-        return Err(format!(
-            "user {username:?} has no password; give it one with mosquitto_passwd"
-        ));
+        return Err(format!("user {username:?} has no password; set one with mosquitto_passwd"));
     }
     match hash {
         Ok(hash) => Ok(PasswordEntry {
@@ -147,7 +144,7 @@ fn entry(line: &str, parse: ParseHash) -> Result<PasswordEntry, String> {
     }
 }
 
-/// Whether the hash comes only behind a further colon.
+/// Whether another colon precedes the hash.
 fn has_colon_in_name(rest: &str) -> bool {
     rest.trim_end()
         .rsplit_once(':')

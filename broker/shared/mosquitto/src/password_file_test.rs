@@ -35,16 +35,16 @@ fn a_bad_line_keeps_out_its_own_user_alone_and_no_password_is_shown() {
     assert_eq!(
         warnings(&text),
         [
-            "passwd:1: user \"guest\" has no password; give it one with mosquitto_passwd; the line is left out",
-            "passwd:2: user \"ann\" has no password; give it one with mosquitto_passwd; the line is left out",
+            "passwd:1: user \"guest\" has no password; set one with mosquitto_passwd; the line is ignored",
+            "passwd:2: user \"ann\" has no password; set one with mosquitto_passwd; the line is ignored",
             "passwd:3: the password of user \"carl\" is not hashed; run mosquitto_passwd -U on the file; \
-             the line is left out",
-            "passwd:4: user \"dora\": the password hash is malformed: check its hash; the line is left out",
-            "passwd:5: the line has no user name before `:`; write one; the line is left out",
-            "passwd:6: a colon ends the user name, so nobody can log in by one that holds it, such as a MAC \
-             address; choose another name; the line is left out",
+             the line is ignored",
+            "passwd:4: user \"dora\": the password hash is malformed: check its hash; the line is ignored",
+            "passwd:5: the line has no username before `:`; add one; the line is ignored",
+            "passwd:6: a username must not contain a colon (as a MAC address does), because the colon \
+             is the field separator; choose another name; the line is ignored",
             "passwd:7: user \"J\u{FFFD}rg\": a character is not UTF-8; save the file as UTF-8, or write the \
-             value without it; the line is left out",
+             value without it; the line is ignored",
         ]
     );
 }
@@ -57,7 +57,7 @@ fn of_two_lines_for_one_user_the_later_counts() {
         panic!()
     };
     assert!(hash.verify(b"bob") && !hash.verify(b"correct"));
-    assert_eq!(warnings(&text), ["passwd:1: user \"bob\" stands in line 2 again, which counts"]);
+    assert_eq!(warnings(&text), ["passwd:1: user \"bob\" is overridden by a duplicate on line 2"]);
 }
 
 /// Of the user `user` with the password `pencil`, in RFC 7677's example.
@@ -74,9 +74,9 @@ fn a_user_has_at_most_one_line_of_each_kind() {
     assert_eq!(
         warnings(&text),
         [
-            "passwd:1: user \"bob\" stands in line 2 again, which counts",
+            "passwd:1: user \"bob\" is overridden by a duplicate on line 2",
             "passwd:3: user \"eve\": the password hash is malformed: check its iterations, at least 4096; \
-             the line is left out"
+             the line is ignored"
         ]
     );
 }

@@ -1,4 +1,4 @@
-//! Password, ACL and dynamic-security files -> the records of a policy. Pure.
+//! Converts password, ACL and dynamic-security files to access policy records. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,69 +17,69 @@ use crate::password_file::{PasswordEntry, StoredPassword, read_password_file};
 use crate::translate::Warning;
 use crate::{beside, document};
 
-/// Role with a user's own `topic` lines; what follows is the user's name.
+/// Prefix of the per-user role that contains the user's `topic` lines.
 pub(crate) const OWN_ROLE: &str = "mosquitto:user:";
 /// Role with the `topic` lines before the first user.
 const ANONYMOUS_ROLE: &str = "mosquitto:anonymous";
 /// Role with the `pattern` lines.
 pub const PATTERN_ROLE: &str = "mosquitto:pattern";
-/// Role of those whom no ACL file binds.
+/// Role for clients to which no ACL file applies.
 pub const EVERYTHING_ROLE: &str = broker_policy::outside::EVERYTHING_ROLE;
-/// Group of clients without a user name.
+/// Group of anonymous clients.
 pub(crate) const ANONYMOUS_GROUP: &str = "mosquitto:anonymous";
-/// Group of clients whose user name no file knows.
+/// Group of clients whose username is in none of the files.
 const GUEST_GROUP: &str = "mosquitto:guest";
 
-/// A client's own lines are asked before the patterns.
+/// A client's own rules are evaluated before the patterns.
 const OWN_PRIORITY: i32 = 1;
 const PATTERN_PRIORITY: i32 = 0;
 
-/// A file with its text.
+/// A file's path and contents.
 #[derive(Debug, Clone, Copy)]
 pub struct Named<'a> {
-    /// How messages name it.
+    /// The path shown in messages.
     pub path: &'a str,
-    /// What stands in it.
+    /// The contents.
     pub text: &'a str,
 }
 
-/// The texts of the files that make a policy, and who may come in.
+/// The file contents and admission settings that define an access policy.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PolicyTexts<'a> {
     /// Users and their passwords.
     pub password_file: Option<Named<'a>>,
-    /// Who may do what; without one everybody may do everything.
+    /// The ACL file. Without one, all access is allowed.
     pub acl_file: Option<Named<'a>>,
-    /// A dynamic-security document. It is asked before both files.
+    /// A dynamic-security document, evaluated before both files.
     pub document: Option<Named<'a>>,
-    /// Clients without a user name may come in, where the listener lets them.
+    /// Accept anonymous clients on listeners that allow them.
     pub admits_anonymous: bool,
-    /// Clients with a name that no file knows may come in, where the listener asks for no password
-    /// or takes the name from a certificate.
+    /// Accept unknown usernames on listeners that require no password or take the username from a
+    /// certificate.
     pub admits_guests: bool,
-    /// Anonymous clients may do everything, whatever the ACL file says.
+    /// Anonymous clients have full access, regardless of the ACL file.
     pub trusts_anonymous: bool,
-    /// Clients that may do everything may also read the past of streams.
+    /// Clients with full access may also replay streams.
     pub allows_replay: bool,
-    /// Sources of identity admit further users, to whom the ACL file applies too.
+    /// Identity providers authenticate external users, to whom the ACL file also applies.
     pub has_sources: bool,
     /// The files are those of mosquitto-go-auth, which admits no anonymous clients.
     pub go_auth: Option<GoAuthPolicy>,
 }
 
-/// The policy that files make.
+/// The access policy parsed from the files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ReadPolicy {
     /// Its records.
     pub records: Vec<Record>,
-    /// What of the files is left out, and why.
+    /// Warnings about ignored entries.
     pub warnings: Vec<Warning>,
 }
 
-/// The records of the policy that the files make. What only keeps somebody out is left out and told.
+/// Converts the files to records. Invalid entries that only grant access become warnings.
 ///
 /// # Errors
-/// Every line that is wrong in a way that could let somebody do more; or what the policy can't hold.
+/// Invalid lines that could widen access, or records that exceed the policy's limits.
 pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
     let mut read = match texts.go_auth {
         Some(how) => crate::go_auth::records::read(texts, how)?,
@@ -91,7 +91,7 @@ pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
     Ok(read)
 }
 
-/// Adds replay to the role of those whom no ACL file binds.
+/// Grants replay to clients to which no ACL file applies.
 fn allow_replay(read: &mut ReadPolicy) {
     let unbound = read.records.iter_mut().find_map(|record| match record {
         Record::Role(role) if role.name == EVERYTHING_ROLE => Some(role),
@@ -103,8 +103,8 @@ fn allow_replay(read: &mut ReadPolicy) {
             role.acls.push(Acl { acl_type: AclType::Replay, topic, priority: 0, allow: true })
         }
         None => {
-            let message = "policy.allow_replay has no effect, because rights bind every client; \
-                           write `topic replay FILTER` in the ACL file, or an ACL of the type replay";
+            let message = "policy.allow_replay has no effect, because ACLs apply to every client; \
+                add `topic replay FILTER` to the ACL file, or an ACL of type replay";
             read.warnings.push(Warning { at: None, message: message.to_owned() });
         }
     }
@@ -157,7 +157,7 @@ fn of_files(
         let roles = builder.assigned(own, acl.is_some());
         if texts.has_sources && !passwords.contains_key(&username) {
             builder.group(&group_of_user(&username), roles.clone());
-            // No source is asked about a name that has a record.
+            // Identity providers are not queried for usernames that have a record.
             if !texts.admits_guests {
                 continue;
             }
@@ -169,7 +169,7 @@ fn of_files(
     builder.records
 }
 
-/// What is kept of each user's password.
+/// The stored credentials of each user.
 type Passwords = BTreeMap<String, (Option<PasswordHash>, Option<ScramCredential>)>;
 
 pub(crate) fn by_user(entries: Vec<PasswordEntry>) -> Passwords {
@@ -184,7 +184,7 @@ pub(crate) fn by_user(entries: Vec<PasswordEntry>) -> Passwords {
     passwords
 }
 
-/// What the policy itself has to say: names that are too long, lists that are.
+/// Applies the policy's own validation, such as length limits for names and lists.
 pub(crate) fn check(texts: &PolicyTexts<'_>, records: &[Record]) -> Result<(), Faults> {
     RecordSet::from_records(records.iter().cloned()).map(drop).map_err(|error| {
         let path = texts.acl_file.or(texts.password_file).map_or("", |file| file.path);
@@ -254,7 +254,7 @@ impl Builder<'_> {
         }));
     }
 
-    /// The roles of a client: its own lines, then the patterns; or everything.
+    /// A client's roles: its own rules followed by the patterns, or else full access.
     fn assigned(&self, own: Option<String>, is_bound: bool) -> Vec<RoleAssignment> {
         if !is_bound {
             return vec![RoleAssignment::with_priority(EVERYTHING_ROLE, OWN_PRIORITY)];
@@ -275,7 +275,7 @@ fn everything() -> Role {
     role
 }
 
-/// What denies comes first: by its place for equal topics, by its priority for others.
+/// Deny rules take precedence: by position for equal topics, otherwise by priority.
 pub(crate) fn role(name: String, rules: &[AclRule]) -> Role {
     let mut role = Role { substitution: Substitution::Nowhere, ..Role::new(name) };
     let denying = rules.iter().filter(|rule| rule.access == Access::Deny);

@@ -1,4 +1,4 @@
-//! Each kind of file can give the right to replay, and none gives it unasked.
+//! Tests that each file type can grant replay, and that none does by default.
 
 use broker_policy::{Action, Policy};
 

@@ -1,4 +1,4 @@
-//! ACL files decide as Mosquitto's program was seen to decide.
+//! Compares ACL file decisions with those observed in Mosquitto.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! `mosquitto.db` in each version, whole, cut and damaged, and through a snapshot and back. The SQLite
-//! plugin's file.
+//! Tests for all `mosquitto.db` versions and the SQLite plugin's file, including truncation,
+//! corruption and snapshot round trips.
 
 use broker_core::cluster_state::{PlainState, StateSnapshot};
 use broker_core::session::InFlightState;
@@ -74,10 +74,7 @@ fn a_file_of_mosquitto_gives_its_sessions_messages_and_properties() {
 #[test]
 fn expired_entries_are_left_out_and_counted() {
     let read = read_database(FILE, WRITTEN_AT.plus_seconds(1_000)).unwrap();
-    assert_eq!(
-        read.left_out,
-        ["expired messages are left out: 3", "expired sessions are left out: 1"]
-    );
+    assert_eq!(read.left_out, ["skipped expired messages: 3", "skipped expired sessions: 1"]);
     assert_eq!((read.state.sessions.len(), read.state.retained.len()), (1, 0));
 }
 
@@ -115,7 +112,7 @@ fn the_queue_of_a_bridge_goes_to_the_bridge_of_that_name_or_is_counted() {
     session.state.in_flight.push(InFlightState { packet_id: PacketId::MIN, delivery });
     let file = write_database(&with_bridge);
     let read = read_with(&file, &[], &["loud"]).unwrap();
-    assert_eq!(read.left_out, ["messages for a bridge that is not configured are left out: 2"]);
+    assert_eq!(read.left_out, ["skipped messages for a bridge that is not configured: 2"]);
     let read = read_with(&file, &[], &["cloud", "edge"]).unwrap();
     assert_eq!((read.left_out.len(), read.state.sessions.len()), (0, 1));
     assert_eq!((read.bridge_queues.len(), read.bridge_queues["cloud"].len()), (1, 2));
@@ -125,7 +122,7 @@ fn the_queue_of_a_bridge_goes_to_the_bridge_of_that_name_or_is_counted() {
 fn the_file_of_the_sqlite_plugin_gives_its_sessions_messages_and_properties() {
     let read = read_with(SQLITE, &[], &["up"]).unwrap();
     assert!(read.is_final && read.names_users);
-    assert_eq!(read.left_out, ["wills are left out: 1"]);
+    assert_eq!(read.left_out, ["skipped wills: 1"]);
     let long = read.state.retained["long"].publish().unwrap();
     assert_eq!(long.payload, b"0123456789".repeat(200));
     let own = long.properties;
@@ -177,7 +174,7 @@ fn a_queue_is_cut_at_the_number_of_packet_identifiers() {
     queue.resize(65_537, queue[0].clone());
     let read = read_database(&write_database(&long), WRITTEN_AT).unwrap();
     assert_eq!(read.state.sessions[0].state.queue.len(), 65_535);
-    assert!(read.left_out[0].ends_with("of a queue are left out: 2"), "{:?}", read.left_out);
+    assert!(read.left_out[0].ends_with("of a queue: 2"), "{:?}", read.left_out);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Whole configurations: what becomes of them, and what is said of bad ones.
+//! Golden tests for translated configurations and their error messages.
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
@@ -100,7 +100,7 @@ impl Source for One<'_> {
 
 /// A configuration, and what is said of it; `{}` stands for the refusal.
 const REFUSED: &[(&str, &str)] = &[
-    ("certfile c", "m:1: TLS{}it needs both certfile and keyfile: give the other too"),
+    ("certfile c", "m:1: TLS{}it needs both certfile and keyfile: add the missing one"),
     ("cafile c", "m:1: cafile{}it needs certfile and keyfile for this listener"),
     (
         "require_certificate true",
@@ -110,23 +110,26 @@ const REFUSED: &[(&str, &str)] = &[
         "use_identity_as_username true",
         "m:1: use_identity_as_username{}it needs certfile, keyfile, and cafile or capath for this listener",
     ),
-    ("listener 0", "m:1: listener \"0\": a port other than 0 is expected"),
-    ("console_listen 8080", "m:1: console_listen{}write an address and a port, as 127.0.0.1:8080"),
+    ("listener 0", "m:1: listener \"0\": expected a port other than 0"),
+    (
+        "console_listen 8080",
+        "m:1: console_listen{}specify an address and a port, such as 127.0.0.1:8080",
+    ),
     (
         "console_listen 0.0.0.0:8080",
-        "m:1: console_listen{}other machines reach it, and logins would cross the network as plain text; set console_tls or console_acknowledge_plaintext to true, or use 127.0.0.1",
+        "m:1: console_listen{}this is not a loopback address, so logins would cross the network as plain text; set console_tls or console_acknowledge_plaintext to true, or use 127.0.0.1",
     ),
     (
         "console_tls true",
-        "m:1: console_tls{}it needs listeners with TLS, all with the same certfile",
+        "m:1: console_tls{}it requires TLS listeners that all use the same certfile",
     ),
     (
         "listener 1\nprotocol websockets\nwebsockets_origin app.example.org",
-        "m:3: websockets_origin{}it is no origin as browsers name one, such as https://app.example.org",
+        "m:3: websockets_origin{}it must be a browser origin, such as https://app.example.org",
     ),
     (
         "listener 1\nplugin /lib/ldap.so",
-        "m:2: plugin{}\"/lib/ldap.so\" is none of the plugins that are known here: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth. An extension can replace it: see docs/migrate/plugins.md",
+        "m:2: plugin{}\"/lib/ldap.so\" is not one of the supported plugins: mosquitto_dynamic_security, mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth. An extension can replace it: see docs/migrate/plugins.md",
     ),
     (
         "listener 1\nproxy_protocol_v2_require_tls true\nenable_proxy_protocol 1",
@@ -134,37 +137,39 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "listener 1\nenable_proxy_protocol 2\nrequire_certificate true\ncrlfile c",
-        "m:4: crlfile{}the proxy checks the certificate, and tells only its common name; remove the line",
+        "m:4: crlfile{}the proxy verifies the certificate and forwards only its common name; \
+         remove the line",
     ),
     (
         "listener 1 192.0.2.9\nbind_interface eth0",
-        "m:2: bind_interface{}this machine has no such interface, or it has no address for this listener; compare the output of `ip address`",
+        "m:2: bind_interface{}this machine has no such interface, or it has no address for this listener; check the output of `ip address`",
     ),
     ("crlfile c", "m:1: crlfile{}it needs certfile and keyfile for this listener"),
     (
         "mount_point a/#",
-        "m:1: mount_point \"a/#\": the beginning of a topic, without $ in front and without wildcards, is expected",
+        "m:1: mount_point \"a/#\": expected a topic prefix without a leading $ or wildcards",
     ),
     (
         "listener 1\naccept_protocol_versions 4,6",
-        "m:2: accept_protocol_versions \"4,6\": a list of 3, 4 and 5, as in 4,5, is expected",
+        "m:2: accept_protocol_versions \"4,6\": expected a comma-separated list of 3, 4 and 5, \
+         such as 4,5",
     ),
     ("listener 1 nowhere", "m:1: nowhere: no such host"),
     (
         "log_type foo",
-        "m:1: log_type \"foo\": one of debug, error, warning, notice, information, none and all is expected",
+        "m:1: log_type \"foo\": expected one of debug, error, warning, notice, information, none or all",
     ),
     (
         "log_dest nowhere",
-        "m:1: log_dest \"nowhere\": one of stderr, stdout, syslog, topic, file and none is expected",
+        "m:1: log_dest \"nowhere\": expected one of stderr, stdout, syslog, topic, file or none",
     ),
     (
         "persistent_client_expiration 5",
-        "m:1: persistent_client_expiration \"5\": a number with h, d, w, m or y after it, as in 14d, is expected",
+        "m:1: persistent_client_expiration \"5\": expected a number followed by h, d, w, m or y, such as 14d",
     ),
     (
         "persistent_client_expiration 0d",
-        "m:1: persistent_client_expiration \"0d\": a number with h, d, w, m or y after it, as in 14d, is expected",
+        "m:1: persistent_client_expiration \"0d\": expected a number followed by h, d, w, m or y, such as 14d",
     ),
     (
         "listener 1\nlistener 1",
@@ -173,13 +178,16 @@ const REFUSED: &[(&str, &str)] = &[
     ("include_dir gone", "m:1: gone: No such file or directory"),
     (
         "psk_hint c\nlisener 1",
-        "m:1: psk_hint{}there is no TLS with pre-shared keys here: give the listener `certfile` and `keyfile`, and its clients passwords (`password_file`) or certificates (`require_certificate true`)\nm:2: unknown directive \"lisener\"; did you mean \"listener\"?",
+        "m:1: psk_hint{}TLS with pre-shared keys is not supported: set `certfile` and `keyfile` on \
+         the listener, and authenticate clients with passwords (`password_file`) or certificates \
+         (`require_certificate true`)\n\
+         m:2: unknown directive \"lisener\"; did you mean \"listener\"?",
     ),
 ];
 
 #[test]
 fn what_can_not_be_honoured_is_refused_with_what_to_do() {
-    let refused = " can't be honoured, and the broker does not start without it: ";
+    let refused = " cannot be applied or safely ignored: ";
     for (text, expected) in REFUSED {
         let faults = translate(Some("m"), &mut One(text), options()).unwrap_err().to_string();
         assert_eq!(faults, expected.replace("{}", refused), "{text}");
@@ -303,14 +311,14 @@ fn limits_of_the_whole_broker_are_those_of_the_process() {
     let limits = set.config.limits;
     assert_eq!((limits.connections_max, limits.memory_bytes_max), (7, 100_000_000));
     assert_eq!(set.config.listeners[0].limits.connections, 5);
-    assert!(set.warnings[0].message.contains("publishers wait"), "{:?}", set.warnings);
+    assert!(set.warnings[0].message.contains("publishers are paused"), "{:?}", set.warnings);
     let clients = of("global_max_connections 7\nglobal_max_clients 4").config;
     assert_eq!((clients.limits.connections_max, clients.limits.clients_max), (7, 4));
     assert_eq!(clients.sessions.durable_max, 4);
     assert_eq!(of("").config.sessions.subscriptions_max, 10_000_000);
     let small = of("memory_limit 1000");
     assert_eq!(small.config.limits.memory_bytes_max, 64 << 20);
-    assert!(small.warnings[0].message.contains("64 MiB is the least"), "{:?}", small.warnings);
+    assert!(small.warnings[0].message.contains("minimum of 64 MiB"), "{:?}", small.warnings);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Small value types that every other module of the core speaks. Pure; depends on nothing.
+//! Basic value types: identifiers, QoS, protocol versions and time. Pure; no dependencies.
 
 use std::fmt;
 use std::num::{NonZeroU16, NonZeroU32};
@@ -16,16 +16,16 @@ pub struct ClientId(Arc<str>);
 static OF_CALLERS: LazyLock<ClientId> = LazyLock::new(|| ClientId::new(ClientId::HTTP));
 
 impl ClientId {
-    /// The identifier of everybody who comes by HTTP. It holds a wildcard, so no rule with `%c` matches it.
+    /// The client ID of all HTTP callers. It contains a wildcard, so no `%c` rule matches it.
     pub const HTTP: &str = "#http";
 
-    /// [`Self::HTTP`] for a caller. It never leaves its broker.
+    /// Returns [`Self::HTTP`] for an HTTP caller. It is never sent to other brokers.
     #[must_use]
     pub fn http() -> Self {
         Self::clone(&OF_CALLERS)
     }
 
-    /// Whether it comes from [`Self::http`]. An MQTT client may choose the same text, and is no caller.
+    /// Whether it was created by [`Self::http`]. False for an MQTT client with the same ID.
     #[must_use]
     pub fn is_http(&self) -> bool {
         Arc::ptr_eq(&self.0, &OF_CALLERS.0)
@@ -86,7 +86,7 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A Network Connection within one worker: chosen by the driver, unique while the engine knows it.
+/// A connection ID, assigned by the driver and unique among a worker's current connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConnectionId(pub u64);
 
@@ -164,7 +164,7 @@ impl TryFrom<u32> for SubscriptionId {
     type Error = &'static str;
 
     fn try_from(value: u32) -> Result<Self, Self::Error> {
-        Self::new(value).ok_or("a subscription identifier must lie in 1 to 268435455")
+        Self::new(value).ok_or("a subscription identifier must be from 1 to 268435455")
     }
 }
 
@@ -210,11 +210,10 @@ impl QoS {
     }
 }
 
-/// A protocol version that the broker speaks.
+/// A supported protocol version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ProtocolVersion {
-    /// MQTT 3.1, protocol level 3: served as 3.1.1, but for what
-    /// [`is_v31`](Self::is_v31) lists.
+    /// MQTT 3.1, protocol level 3: handled as 3.1.1, except as [`is_v31`](Self::is_v31) lists.
     V31,
     /// MQTT 3.1.1, protocol level 4.
     V311,
@@ -254,7 +253,7 @@ impl ProtocolVersion {
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// A time that never comes.
+    /// A time that is never reached.
     pub const NEVER: Self = Self(u64::MAX);
 
     /// This time plus `milliseconds`; [`Self::NEVER`] on overflow.
@@ -275,7 +274,7 @@ impl Millis {
         self.0.saturating_sub(earlier.0)
     }
 }
-/// The right to hold a Client Identifier, granted by the cluster's arbiter. A later one is greater.
+/// Ownership of a client ID, granted by the cluster's arbiter. Later claims compare greater.
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -286,6 +285,6 @@ pub struct Claim {
     pub seq: u64,
 }
 
-/// Names one proposal of one engine until its outcome is known.
+/// Identifies an engine's Raft proposal until its outcome is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProposalId(pub u64);

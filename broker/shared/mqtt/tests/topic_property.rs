@@ -1,4 +1,4 @@
-//! The topic trees against the plain statement of the matching rules.
+//! Property tests that compare the topic trees with the reference matcher.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;

@@ -1,4 +1,5 @@
-//! An HTTP request. A value can't add a path segment, a query parameter or a header.
+//! HTTP request templates. Substituted values cannot inject path segments, query parameters or
+//! headers.
 
 use std::sync::Arc;
 
@@ -12,9 +13,9 @@ use crate::templates::{
 
 /// All but the unreserved characters. Source: RFC 3986 section 2.3.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-/// The longest path, and the longest value of a header. Common servers take no more.
+/// Maximum length of a path or header value, matching the limits of common servers.
 const LINE_BYTES_MAX: usize = 8_000;
-/// These headers route and frame a request, so the sink writes them.
+/// Routing and framing headers, which only the sink may set.
 const RESERVED: [&str; 6] =
     ["connection", "content-length", "expect", "host", "transfer-encoding", "upgrade"];
 
@@ -23,15 +24,15 @@ const RESERVED: [&str; 6] =
 pub struct HttpRequest {
     /// The method.
     pub method: HttpMethod,
-    /// What follows the sink's URL, escaped. It is empty, or starts with `/` or `?`.
+    /// The escaped suffix of the sink's URL. It is empty, or starts with `/` or `?`.
     pub path: String,
-    /// Whether the path has no placeholder. A 404 is then a fault of the set-up.
+    /// Whether the path has no placeholder, in which case a 404 is a configuration error.
     pub is_path_fixed: bool,
     /// Valid headers with names in lower case.
     pub headers: Vec<(Arc<str>, Vec<u8>)>,
     /// The body.
     pub body: Vec<u8>,
-    /// The type of the body, unless a header of the action or the sink names one.
+    /// The default content type. A header of the action or sink overrides it.
     pub content_type: &'static str,
 }
 
@@ -49,13 +50,13 @@ impl HttpTemplate {
     pub(crate) fn compile(query: &Query, action: &SinkAction) -> Result<Self, Mistake> {
         let path = checked(query, "path", action.path.as_deref().unwrap_or_default())?;
         let fixed = example(&path);
-        need(!has_scheme(&fixed), "path", "give only what follows the sink's URL")?;
+        need(!has_scheme(&fixed), "path", "specify only the part after the sink's URL")?;
         let is_escaped = fixed.bytes().all(|b| b.is_ascii_graphic() && !b"\"#<>\\`".contains(&b));
         need(is_escaped, "path", "percent-encode spaces and special characters, as in %20")?;
         need(
             is_path(&fixed),
             "path",
-            format_args!("use at most {LINE_BYTES_MAX} bytes, and no segment . or .."),
+            format_args!("use at most {LINE_BYTES_MAX} bytes, and no . or .. segment"),
         )?;
         let mut headers = named(query, "headers", &action.headers)?;
         let mut is_form = false;
@@ -65,12 +66,12 @@ impl HttpTemplate {
             need(
                 !RESERVED.contains(&&**name),
                 "headers",
-                format_args!("remove {name}, which belongs to the connection"),
+                format_args!("remove {name}, which is a reserved header"),
             )?;
             need(
                 is_header(value.as_bytes()),
                 "headers",
-                format_args!("give {name} one line of at most {LINE_BYTES_MAX} bytes"),
+                format_args!("{name} must be a single line of at most {LINE_BYTES_MAX} bytes"),
             )?;
             is_form |=
                 &**name == "content-type" && value.starts_with("application/x-www-form-urlencoded");
@@ -79,7 +80,7 @@ impl HttpTemplate {
         let default =
             if matches!(method, HttpMethod::Get | HttpMethod::Delete) { "" } else { WHOLE_ROW };
         let body = checked(query, "body", action.body.as_deref().unwrap_or(default))?;
-        // A body that is one placeholder passes a finished form on.
+        // A body that is a single placeholder is treated as an already encoded form.
         Ok(Self { method, path, headers, is_form: is_form && body.single().is_none(), body })
     }
 
@@ -88,7 +89,7 @@ impl HttpTemplate {
             let value = value.render(row)?;
             refuse_unless(
                 is_header(&value),
-                format_args!("the header {name} would be too long, or hold a control character"),
+                format_args!("the header {name} would be too long, or contain a control character"),
             )?;
             Ok(value)
         })?;
@@ -123,7 +124,7 @@ impl HttpTemplate {
 
     fn render_path(&self, row: &Row) -> Result<String, EvalError> {
         let bytes = self.path.render_with(row, |path, value, out| {
-            // Without its last segment, the path of one item is that of the whole collection.
+            // An empty last segment would address the whole collection instead of one item.
             refuse_unless(
                 !value.is_empty() || out.contains(&b'?'),
                 format_args!("${{{path}}} in the path is empty"),
@@ -133,7 +134,7 @@ impl HttpTemplate {
         })?;
         let mut path =
             String::from_utf8(bytes).ok().filter(|path| is_path(path)).ok_or_else(|| {
-                EvalError::new("the path would be too long, or have a segment . or ..")
+                EvalError::new("the path would be too long, or contain a . or .. segment")
             })?;
         if !path.is_empty() && !path.starts_with(['/', '?']) {
             path.insert(0, '/');

@@ -1,4 +1,4 @@
-//! A Kafka record.
+//! Kafka record templates.
 
 use std::sync::Arc;
 
@@ -7,18 +7,19 @@ use broker_sql::{EvalError, Query, Row, Template};
 
 use crate::templates::{Mistake, Named, WHOLE_ROW, checked, example, named, need, render_named};
 
-/// Kafka's own topics start with two underscores.
+/// Kafka's internal topics start with two underscores.
 const TOPIC_FORM: &str =
     "1 to 249 letters, digits, \".\", \"_\" and \"-\" that don't start with \"__\"";
 
 /// A record to produce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KafkaRecord {
-    /// A legal name of a topic.
+    /// A valid Kafka topic name.
     pub topic: String,
-    /// Whether the topic has no placeholder. A missing topic is then a fault of the set-up.
+    /// Whether the topic has no placeholder, in which case a missing topic is a configuration
+    /// error.
     pub is_topic_fixed: bool,
-    /// The key; `None` instead of an empty one.
+    /// The key; `None` if empty.
     pub key: Option<Vec<u8>>,
     /// The headers.
     pub headers: Vec<(Arc<str>, Vec<u8>)>,

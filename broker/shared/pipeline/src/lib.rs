@@ -1,7 +1,7 @@
-//! Rules, sinks and bridges as checked records. Pure.
+//! Validation and compilation of integrations: rules, sinks and bridges. Pure.
 //!
-//! The broker, the operator and the plugin all check a rule with [`Rule::compile`]. Its actions turn
-//! a row into a [`Publication`] or a [`Request`], in which text from a message stays text.
+//! The broker, operator and plugin all validate rules with [`Rule::compile`]. A rule's actions
+//! render each row as a [`Publication`] or [`Request`], treating message content strictly as data.
 
 mod http;
 mod kafka;

@@ -1,4 +1,4 @@
-//! The MQTT message of the actions `republish` and `bridge`.
+//! MQTT message templates for the `republish` and `bridge` actions.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::templates::{
 };
 
 const QOS: &[&str] = &["0", "1", "2"];
-/// The odd positions are true.
+/// Values at odd indices mean true.
 const RETAIN: &[&str] = &["false", "true", "0", "1"];
 
 /// A message to publish.
@@ -28,7 +28,7 @@ pub struct Publication {
     pub user_properties: Vec<(Arc<str>, String)>,
 }
 
-/// Makes a [`Publication`] from a row.
+/// Renders a [`Publication`] from a row.
 #[derive(Clone, Debug)]
 pub struct PublishTemplate {
     topic: Template,
@@ -44,12 +44,16 @@ impl PublishTemplate {
         need(
             is_topic(&example(&topic)),
             "topic",
-            "give a topic without +, # and control characters",
+            "use a topic without +, # or control characters",
         )?;
         let user_properties = named(query, "user_properties", &action.user_properties)?;
         for (name, value) in &user_properties {
             let is_valid = is_mqtt_string(name) && is_mqtt_string(&example(value));
-            need(is_valid, "user_properties", "use at most 65535 printable bytes in each text")?;
+            need(
+                is_valid,
+                "user_properties",
+                "use at most 65535 printable bytes in each name and value",
+            )?;
         }
         let qos = action.qos.as_ref().unwrap_or(&Setting::Fixed(1));
         let retain = action.retain.as_ref().unwrap_or(&Setting::Fixed(false));
@@ -62,15 +66,15 @@ impl PublishTemplate {
         })
     }
 
-    /// Whether the topic is one that only this broker may publish on.
+    /// Whether the topic starts with `$`, and is therefore reserved for the broker.
     pub(crate) fn is_reserved(&self) -> bool {
         example(&self.topic).starts_with('$')
     }
 
-    /// The message for a row.
+    /// Renders the message for a row.
     ///
     /// # Errors
-    /// A value is missing, or can't stand in its place.
+    /// A value is missing, or is invalid for its placeholder.
     pub fn render(&self, row: &Row) -> Result<Publication, EvalError> {
         let user_properties = render_named(&self.user_properties, |name, value| {
             let text =
@@ -105,17 +109,17 @@ impl PublishTemplate {
             refuse_unless(!adds_dollar, format_args!("${{{path}}} would start the topic with $"))
         })?;
         String::from_utf8(topic).ok().filter(|topic| is_topic(topic)).ok_or_else(|| {
-            EvalError::new("the topic would hold + or #, be too long, or not be printable text")
+            EvalError::new("the topic would contain + or #, be too long, or not be printable text")
         })
     }
 }
 
-/// Whether the rule's author has declared the field to be a topic, which has levels.
+/// Whether the field's name marks it as a topic, so its value may span several levels.
 fn names_topic(path: &Path) -> bool {
     path.to_string().trim_end_matches(['\'', '"']).to_ascii_lowercase().ends_with("topic")
 }
 
-/// The topic without a leading `$delayed/SECONDS/`, which the far side of a bridge may remove.
+/// Strips a leading `$delayed/SECONDS/`, as a bridge's remote broker may do.
 fn after_delay(topic: &[u8]) -> &[u8] {
     let rest = topic.strip_prefix(b"$delayed/").and_then(|rest| {
         let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
@@ -124,7 +128,7 @@ fn after_delay(topic: &[u8]) -> &[u8] {
     rest.unwrap_or(topic)
 }
 
-/// One of a few words, as its position among them.
+/// A choice from a fixed list of values, represented by its index.
 #[derive(Clone, Debug)]
 enum Choice {
     Fixed(u8),
@@ -152,7 +156,7 @@ impl Choice {
         match self {
             Self::Fixed(position) => Ok(*position),
             Self::Field(path) => position(words, &row.get(path)?.to_bytes()).ok_or_else(|| {
-                EvalError::new(format!("{key}: ${{{path}}} is none of {}", words.join(", ")))
+                EvalError::new(format!("{key}: ${{{path}}} must be one of {}", words.join(", ")))
             }),
         }
     }

@@ -1,7 +1,7 @@
-//! The records of rules, sinks, bridges and streams.
+//! Catalogue records for rules, sinks, bridges and streams.
 //!
-//! A record is valid without a look at its SQL. So a broker can still read a rule that it can't
-//! compile, report the reason, and keep the queue.
+//! Record validation does not parse SQL. A broker can therefore read a rule that it cannot compile,
+//! report the error and keep the rule's queue.
 
 use broker_config::{BridgeSpec, RuleSpec, SinkSpec, StreamSpec};
 use broker_records::Kind;

@@ -1,4 +1,4 @@
-//! A Redis command. Each template is one argument, whatever its values hold.
+//! Redis command templates. Each template renders as one argument, regardless of its values.
 
 use broker_config::{KeyPath, Step};
 use broker_sql::{EvalError, Query, Row, Template, Value};
@@ -7,7 +7,7 @@ use crate::templates::{Mistake, checked, need};
 
 const KEY: &str = "command";
 const WORDS_MAX: usize = 256;
-/// These block, change the connection that actions share, or administer the server.
+/// Commands that block, change the shared connection's state, or administer the server.
 const REFUSED: &str = "ACL AUTH BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN CLIENT \
     CLUSTER CONFIG DEBUG DISCARD EXEC FUNCTION HELLO MIGRATE MODULE MONITOR MULTI PSUBSCRIBE PSYNC \
     PUNSUBSCRIBE QUIT REPLICAOF RESET SCRIPT SELECT SHUTDOWN SLAVEOF SSUBSCRIBE SUBSCRIBE \
@@ -16,7 +16,7 @@ const REFUSED: &str = "ACL AUTH BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPO
 #[derive(Clone, Debug)]
 pub(crate) struct CommandTemplate {
     words: Vec<Template>,
-    /// Whether the last word stands for all fields and values of a hash, as in `HSET key ${all}`.
+    /// Whether the last word expands to a hash's fields and values, as in `HSET key ${all}`.
     spreads: bool,
 }
 
@@ -45,7 +45,7 @@ impl CommandTemplate {
         }
         let spreads = matches!(name.as_str(), "HSET" | "HMSET") && words.len() % 2 == 1;
         let is_whole = !spreads || words.last().is_some_and(|last| last.single().is_some());
-        need(is_whole, KEY, "give a key, and then a value for each field")?;
+        need(is_whole, KEY, "specify a key followed by field and value pairs")?;
         Ok(Self { words, spreads })
     }
 

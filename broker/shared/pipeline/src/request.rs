@@ -1,4 +1,4 @@
-//! The request of the action `sink`, for each type of sink.
+//! Requests and request templates of the `sink` action, for each sink type.
 
 use broker_config::{SinkAction, SinkKind};
 use broker_sql::{EvalError, Query, Row, Value};
@@ -9,7 +9,7 @@ use crate::redis::CommandTemplate;
 use crate::statement::{SqlRequest, Statement};
 use crate::templates::{Mistake, Named, need};
 
-/// What a sink writes for one row.
+/// The request that a sink sends for one row.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     /// For PostgreSQL and MySQL.
@@ -23,13 +23,13 @@ pub enum Request {
 }
 
 impl Request {
-    /// Whether the target runs the user's code on it, so that its content may cause a time-out. In a
-    /// store, a time-out of some requests means that a partition is down.
+    /// Whether the target runs user code, so the request's content can cause a timeout. For a plain
+    /// data store, partial timeouts mean that a partition is down.
     pub const fn runs_code(&self) -> bool {
         matches!(self, Self::Sql(_) | Self::Http(_))
     }
 
-    /// The approximate size of the data, for the limit of a batch.
+    /// The approximate data size, used for the batch size limit.
     pub fn bytes(&self) -> usize {
         let headers = |all: &Named<Vec<u8>>| -> usize {
             all.iter().map(|(name, value)| name.len() + value.len()).sum()
@@ -57,7 +57,7 @@ fn value_bytes(value: &Value) -> usize {
     }
 }
 
-/// Makes a [`Request`] from a row.
+/// Renders a [`Request`] from a row.
 #[derive(Clone, Debug)]
 pub struct RequestTemplate(Target);
 
@@ -77,7 +77,7 @@ impl RequestTemplate {
     ) -> Result<Self, Mistake> {
         if let Some(key) = foreign_key(action, kind) {
             let advice = format!(
-                "remove it: a sink of type {} takes {}",
+                "remove it: a sink of type {} supports only {}",
                 kind.name(),
                 keys(kind).join(", ")
             );
@@ -89,7 +89,7 @@ impl RequestTemplate {
                 need(
                     !text.is_empty(),
                     "statement",
-                    "write one, such as INSERT INTO t VALUES (${id})",
+                    "specify a statement, such as INSERT INTO t VALUES (${id})",
                 )?;
                 Target::Sql(Statement::compile(query, text, kind == SinkKind::Mysql)?)
             }
@@ -99,10 +99,10 @@ impl RequestTemplate {
         }))
     }
 
-    /// The request for a row. `client_id` is the publisher's, and the default key for Kafka.
+    /// Renders the request for a row. The publisher's `client_id` is the default Kafka key.
     ///
     /// # Errors
-    /// A value is missing, or can't stand in its place.
+    /// A value is missing, or is invalid for its placeholder.
     pub fn render(&self, row: &Row, client_id: &str) -> Result<Request, EvalError> {
         match &self.0 {
             Target::Sql(statement) => statement.render(row).map(Request::Sql),
@@ -112,7 +112,7 @@ impl RequestTemplate {
         }
     }
 
-    /// The SQL statement of all its requests; `None` for other sinks.
+    /// The SQL statement shared by all requests; `None` for non-SQL sinks.
     pub fn statement(&self) -> Option<&str> {
         match &self.0 {
             Target::Sql(statement) => Some(&statement.text),
@@ -130,7 +130,7 @@ fn keys(kind: SinkKind) -> &'static [&'static str] {
     }
 }
 
-/// The first key of the action that this type of sink doesn't take.
+/// The first key of the action that this sink type does not support.
 pub(crate) fn foreign_key(action: &SinkAction, kind: SinkKind) -> Option<&'static str> {
     let SinkAction { name: _, statement, command, topic, key, value, method, path, body, headers } =
         action;

@@ -1,4 +1,4 @@
-//! A rule, checked as a whole.
+//! Compilation and validation of a rule's query and actions.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ use crate::templates::{Mistake, need};
 pub struct Rule {
     /// Turns a message into rows.
     pub query: Query,
-    /// What is done with each row, in the order of the spec.
+    /// The actions to run on each row, in spec order.
     pub actions: Vec<Action>,
 }
 
@@ -27,7 +27,7 @@ pub struct Rule {
 pub enum Action {
     /// Publishes on this broker.
     Republish(PublishTemplate),
-    /// Publishes on the far side of a bridge.
+    /// Publishes to a bridge's remote broker.
     Bridge {
         /// The bridge.
         name: String,
@@ -53,10 +53,10 @@ impl fmt::Display for Action {
     }
 }
 
-/// Compiles every rule of a file against its sinks, bridges and streams.
+/// Compiles every rule in a file against its sinks, bridges and streams.
 ///
 /// # Errors
-/// The first key that must change.
+/// The first invalid key.
 pub fn check(all: &Integrations) -> Result<(), EntryError> {
     let sink = |name: &str| all.sinks.iter().find(|sink| sink.name == name)?.kind();
     let has_bridge = |name: &str| all.bridges.iter().any(|bridge| bridge.name == name);
@@ -67,10 +67,10 @@ pub fn check(all: &Integrations) -> Result<(), EntryError> {
 }
 
 impl Rule {
-    /// Checks the keys, the query, the templates, and that each action fits its target.
+    /// Validates the keys, query and templates, and checks each action against its target.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// The first invalid key.
     pub fn compile(
         spec: &RuleSpec,
         sink: impl Fn(&str) -> Option<SinkKind>,
@@ -80,7 +80,7 @@ impl Rule {
         Self::build(spec, &|action| sink(&action.name), &has_bridge)
     }
 
-    /// Checks that the stream of `spec`, if it names one, keeps all that the query reads.
+    /// Checks that the rule's stream, if any, captures every topic that the query reads.
     ///
     /// # Errors
     /// The stream is missing, or lacks one of the query's filters.
@@ -95,8 +95,8 @@ impl Rule {
         let is_kept = |filter: &str| stream.topics.iter().any(|kept| covers(kept, filter));
         match self.query.filters().iter().find(|filter| !is_kept(filter)) {
             Some(filter) => Err(error(Cause::Value(format!(
-                "the stream {name:?} doesn't keep all of {filter:?}: add that to its topics, or \
-                 narrow the filter after FROM"
+                "the stream {name:?} does not cover {filter:?}: add the filter to the stream's \
+                 topics, or narrow the FROM clause"
             )))),
             None => Ok(()),
         }
@@ -111,7 +111,7 @@ impl Rule {
         let query =
             Query::parse(&spec.sql).map_err(|e| error("sql".into(), Cause::Sql(e.to_string())))?;
         if spec.stream.is_some() && !query.events().is_empty() {
-            let advice = "a stream keeps no events: read $events/ in a rule of its own";
+            let advice = "streams do not store events: read $events/ in a separate rule";
             return Err(error("stream".into(), Cause::Value(advice.to_owned())));
         }
         let actions = spec.actions.iter().enumerate().map(|(index, action)| {
@@ -132,7 +132,7 @@ impl Rule {
 
 fn republish(query: &Query, action: &RepublishAction) -> Result<Action, Mistake> {
     let template = PublishTemplate::compile(query, action)?;
-    let advice = "start it without $: those topics are the broker's, and a rule can't use $delayed";
+    let advice = "must not start with $: such topics are reserved for the broker, and rules cannot use $delayed";
     need(!template.is_reserved(), "topic", advice)?;
     Ok(Action::Republish(template))
 }

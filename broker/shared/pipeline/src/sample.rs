@@ -1,4 +1,4 @@
-//! What `rule test` knows: a rule's result on a sample that a person gives, as data.
+//! Runs a rule on a user-supplied sample for `rule test`, and returns structured results.
 
 use broker_sql::{Context, Event, Message};
 use serde::Serialize;
@@ -14,7 +14,7 @@ const DEAD_LETTER: &str = "the message would be a dead letter";
 pub struct Trial {
     /// The rows.
     pub rows: Vec<TriedRow>,
-    /// Why there are none.
+    /// Why there are no rows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -24,16 +24,16 @@ pub struct Trial {
 pub struct TriedRow {
     /// Its fields. Numbers beyond 64 bits are rounded.
     pub fields: Option<Value>,
-    /// The row as a target gets it.
+    /// The row as a target would receive it.
     pub text: String,
-    /// What each action does with it.
+    /// Each action's result for the row.
     pub actions: Vec<TriedAction>,
 }
 
-/// One action on one row.
+/// The result of one action for one row.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TriedAction {
-    /// The action in words.
+    /// A description of the action.
     pub action: String,
     /// Its outcome.
     #[serde(flatten)]
@@ -44,25 +44,25 @@ pub struct TriedAction {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// A few lines that show what it would send.
+    /// A short preview of the request.
     Request(String),
-    /// Why it refuses the row.
+    /// Why the action rejects the row.
     Error(String),
 }
 
-/// The reason why a sample is refused.
+/// Why a sample is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum SampleError {
-    /// No message has such a topic.
-    #[error("topic is the topic of one message: it can't be empty or have a wildcard")]
+    /// The topic is not a valid topic name.
+    #[error("topic must be a topic name: it cannot be empty or contain a wildcard")]
     Topic,
-    /// The payload of an event is no JSON object.
+    /// An event's payload is not a JSON object.
     #[error(r#"give an event's fields as a JSON object, such as {{"reason": "kicked"}}"#)]
     Event(#[from] serde_json::Error),
 }
 
 impl Trial {
-    /// Whether there are rows, and every action takes them.
+    /// Whether there are rows and every action accepts them.
     #[must_use]
     pub fn passes(&self) -> bool {
         let mut actions = self.rows.iter().flat_map(|row| &row.actions);
@@ -80,10 +80,10 @@ impl Rule {
 
     /// Runs the rule on a sample. Nothing is sent.
     ///
-    /// An event gets its client from the sample, and made-up values. The payload overrides both.
+    /// An event uses the sample's client and dummy values. Payload fields override both.
     ///
     /// # Errors
-    /// The sample can't be a message or an event.
+    /// The sample is not a valid message or event.
     pub fn try_sample(&self, sample: &Message, context: &Context) -> Result<Trial, SampleError> {
         Ok(match self.sample_rows(sample, context)? {
             Err(reason) => Trial { rows: Vec::new(), reason: Some(reason) },
@@ -94,11 +94,11 @@ impl Rule {
         })
     }
 
-    /// The rows of [`Self::try_sample`] as text, or why there are none. It parses no row again, so the
-    /// meter bounds its memory.
+    /// Returns the rows of [`Self::try_sample`] as text, or why there are none. Rows are not parsed
+    /// again, so the meter bounds memory use.
     ///
     /// # Errors
-    /// The sample can't be a message or an event.
+    /// The sample is not a valid message or event.
     pub fn sample_rows(
         &self,
         sample: &Message,
@@ -148,7 +148,7 @@ fn event_fields(event: Event, sample: &Message) -> serde_json::Result<Vec<u8>> {
     serde_json::to_vec(&fields)
 }
 
-/// The further fields that a broker gives an event.
+/// Dummy values for the additional fields that a broker sets on an event.
 fn further_fields(event: Event, sample: &Message) -> Value {
     let now = sample.received_ms;
     let dropped = |reason| {

@@ -1,6 +1,6 @@
-//! An SQL statement whose placeholders become bound parameters.
+//! SQL statement templates, whose placeholders become bound parameters.
 //!
-//! The text is fixed when the rule is compiled, so no message can change it.
+//! The statement text is fixed when the rule is compiled, so messages cannot inject SQL.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use broker_sql::{EvalError, Part, Query, ROW_INDEX, ROW_KEY, Row, Template, Valu
 use crate::templates::{Mistake, checked, need};
 
 const KEY: &str = "statement";
-/// A table of PostgreSQL has at most this many columns.
+/// PostgreSQL's maximum number of columns per table.
 const PARAMETERS_MAX: usize = 1_600;
 /// Other statements would end the batch's transaction or change the connection.
 const VERBS: [&str; 9] =
     ["INSERT", "UPDATE", "DELETE", "MERGE", "REPLACE", "UPSERT", "WITH", "SELECT", "CALL"];
 const ONLY_VALUES: &str =
-    "a placeholder stands for a value: write names of tables and columns in full";
+    "placeholders can only be used for values: write table and column names literally";
 const OWN_PARAMETER: &str = "write ${name} for a value, not $1 or ?";
 const SHARED_ID: &str = "the rows of a FOREACH share their ${id}, so only one of them would be \
-    kept: make ${row_key} the table's key, or add ${row_index} to it; if the key tells the rows apart already, select id \
-    under another name";
+    kept: use ${row_key} as the table's key, or add ${row_index} to it; if the key is already \
+    unique per row, select id under another name";
 
 /// One execution of a statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SqlRequest {
-    /// One statement without comments. Its parameters are `?` for MySQL, and else `$1`, `$2` and
-    /// so on, each once and in that order.
+    /// One statement without comments. Parameters are `?` for MySQL, otherwise `$1`, `$2` and so
+    /// on, each used once and in order.
     pub statement: Arc<str>,
     /// The values. A missing one is [`Value::Undefined`].
     pub parameters: Vec<Value>,
@@ -58,7 +58,7 @@ impl Statement {
         let text = scanner.text.trim();
         let verb = text.split(|c| !is_word(c)).next().unwrap_or_default();
         let is_known = VERBS.iter().any(|known| known.eq_ignore_ascii_case(verb));
-        need(is_known, KEY, format_args!("start it with one of {}", VERBS.join(", ")))?;
+        need(is_known, KEY, format_args!("must start with one of {}", VERBS.join(", ")))?;
         let fits = scanner.parameters.len() <= PARAMETERS_MAX;
         need(fits, KEY, format_args!("use at most {PARAMETERS_MAX} placeholders"))?;
         let parameters = scanner.parameters.iter().map(|text| checked(query, KEY, text));
@@ -88,7 +88,7 @@ impl Statement {
     }
 }
 
-/// Whether a repeated key gives no error, and that key may be a single column.
+/// Whether the statement suppresses duplicate-key errors on a key that may be a single column.
 fn hides_conflicts(statement: &str) -> bool {
     let code = statement.split_whitespace().collect::<Vec<_>>().join(" ").to_ascii_uppercase();
     if let Some((_, after)) = code.split_once("ON CONFLICT") {
@@ -99,18 +99,18 @@ fn hides_conflicts(statement: &str) -> bool {
         || ["INSERT IGNORE", "REPLACE", "UPSERT"].iter().any(|verb| code.starts_with(verb))
 }
 
-/// Knows enough of SQL to tell code from strings, quoted names and comments.
+/// A minimal SQL lexer that separates code from strings, quoted identifiers and comments.
 struct Scanner<'a> {
     is_mysql: bool,
     rest: &'a str,
     text: String,
     /// The template of each parameter.
     parameters: Vec<String>,
-    /// Whether a `;` has passed.
+    /// Whether a `;` has been seen.
     has_ended: bool,
 }
 
-/// The error is an advice.
+/// The error describes the fix.
 type Scanned = Result<(), &'static str>;
 
 fn is_word(c: char) -> bool {
@@ -146,7 +146,7 @@ impl<'a> Scanner<'a> {
                 self.has_ended = true;
             }
             _ if self.has_ended && !first.is_whitespace() => {
-                return Err("write one statement, and add an action for each further one");
+                return Err("write one statement per action");
             }
             '\0' => return Err("remove the NUL character"),
             '\'' | '"' | '`' => self.quoted(first)?,
@@ -170,7 +170,7 @@ impl<'a> Scanner<'a> {
             return Ok(None);
         }
         if self.is_mysql && (rest.starts_with("/*!") || rest.starts_with("/*M!")) {
-            return Err("write the code of this executable comment without the comment");
+            return Err("executable comments are not supported: write the code directly");
         }
         let (mut at, mut depth) = (2, 1);
         while depth > 0 {
@@ -183,7 +183,7 @@ impl<'a> Scanner<'a> {
         Ok(Some(at))
     }
 
-    /// A placeholder, a part of a name, or PostgreSQL's `$tag$…$tag$`.
+    /// Scans a placeholder, part of an identifier, or PostgreSQL's `$tag$…$tag$`.
     fn dollar(&mut self) -> Scanned {
         if let Some(bytes) = placeholder_bytes(self.rest) {
             let template = self.take(bytes);
@@ -202,14 +202,14 @@ impl<'a> Scanner<'a> {
             let tag = &self.rest[..self.rest.len() - after.len()];
             let bytes = after.find(tag).ok_or("close this quote")?;
             if after[..bytes].contains("${") {
-                return Err("use single quotes around a text with placeholders");
+                return Err("use single quotes around a string with placeholders");
             }
             self.copy(bytes + 2 * tag.len());
         }
         Ok(())
     }
 
-    /// A string or a quoted name. A string with placeholders becomes one parameter as a whole.
+    /// Scans a string or quoted identifier. A string with placeholders becomes a single parameter.
     fn quoted(&mut self, quote: char) -> Scanned {
         let is_string = quote == '\'' || (quote == '"' && self.is_mysql);
         let prefix = self.text.rsplit(|c| !is_word(c)).next().unwrap_or_default();
@@ -236,7 +236,7 @@ impl<'a> Scanner<'a> {
         } else if !is_string {
             return Err(ONLY_VALUES);
         } else if !prefix.is_empty() || (has_escapes && content.contains('\\')) {
-            return Err("write a text with placeholders without a prefix and without backslashes");
+            return Err("a string with placeholders must not have a prefix or backslashes");
         } else {
             self.rest = rest;
             self.bind(content);

@@ -1,4 +1,4 @@
-//! What all actions do with their templates.
+//! Template helpers shared by all rule actions.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -8,7 +8,7 @@ pub(crate) use broker_config::Mistake;
 use broker_config::{KeyPath, Step};
 use broker_sql::{EvalError, Part, Query, Template};
 
-/// Most headers or user properties of one action.
+/// Maximum headers or user properties per action.
 const NAMED_MAX: usize = 64;
 /// The template of the whole row as JSON.
 pub(crate) const WHOLE_ROW: &str = "${.}";
@@ -17,12 +17,12 @@ pub(crate) fn need(holds: bool, key: &'static str, advice: impl Display) -> Resu
     if holds { Ok(()) } else { Err(Mistake::new(key, advice)) }
 }
 
-/// Refuses the row unless the condition holds. The reason must not quote the message.
+/// Rejects the row unless the condition is true. `reason` must not include message content.
 pub(crate) fn refuse_unless(holds: bool, reason: impl Display) -> Result<(), EvalError> {
     if holds { Ok(()) } else { Err(EvalError::new(reason.to_string())) }
 }
 
-/// A template that names only what the query selects.
+/// Parses a template and checks that it references only fields that the query selects.
 pub(crate) fn checked(
     query: &Query,
     key: impl Into<KeyPath>,
@@ -40,7 +40,7 @@ pub(crate) fn named(
     key: &'static str,
     texts: &BTreeMap<String, String>,
 ) -> Result<Named<Template>, Mistake> {
-    need(texts.len() <= NAMED_MAX, key, format_args!("give at most {NAMED_MAX}"))?;
+    need(texts.len() <= NAMED_MAX, key, format_args!("specify at most {NAMED_MAX}"))?;
     texts
         .iter()
         .map(|(name, text)| {
@@ -57,7 +57,7 @@ pub(crate) fn render_named<T>(
     templates.iter().map(|(name, value)| Ok((name.clone(), render(name, value)?))).collect()
 }
 
-/// The template's text with a harmless value in each placeholder, to check its fixed parts.
+/// Renders the template with dummy values, so that its fixed parts can be validated.
 pub(crate) fn example(template: &Template) -> String {
     let parts = template.parts().iter().map(|part| match part {
         Part::Text(text) => text.as_str(),

@@ -1,4 +1,4 @@
-//! Tries a rule on a sample, and shows what its actions would send.
+//! Dry runs of a rule, with previews of the requests that its actions would send.
 
 use broker_config::{EntryError, RuleSpec, SinkAction, SinkKind};
 use broker_sql::{Context, EvalError, Message, Query, Row};
@@ -8,21 +8,21 @@ use crate::request::{Request, RequestTemplate, foreign_key};
 use crate::rule::{Action, Rule};
 use crate::templates::Named;
 
-/// One row of a trial.
+/// One result row of a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrialRow {
     /// The row as JSON.
     pub row: String,
-    /// For each action: a few lines that show what it would send, or why it refuses the row.
+    /// For each action, a short preview of its request, or why it rejects the row.
     pub actions: Vec<Result<String, EvalError>>,
 }
 
 impl Rule {
-    /// As [`Rule::compile`], but the rule needs no name and no actions, and its targets needn't
-    /// exist. The keys of an action tell the type of an unknown sink.
+    /// Like [`Rule::compile`], but the name and actions are optional and targets need not exist. An
+    /// unknown sink's type is inferred from the action's keys.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// The first invalid key.
     pub fn compile_for_trial(
         spec: &RuleSpec,
         sink: impl Fn(&str) -> Option<SinkKind>,
@@ -33,7 +33,7 @@ impl Rule {
         Self::build(spec, &|action| sink(&action.name).or_else(|| guess(spec, action)), &|_| true)
     }
 
-    /// The rows of a message, whatever its topic.
+    /// Evaluates the rule on a message, ignoring the topic filters.
     ///
     /// # Errors
     /// The query fails on this message, which would become a dead letter.
@@ -53,7 +53,7 @@ impl Rule {
     }
 }
 
-/// The type for which the action compiles, or else the one that takes its keys.
+/// Infers the sink type: one for which the action compiles, or else one that supports its keys.
 fn guess(spec: &RuleSpec, action: &SinkAction) -> Option<SinkKind> {
     use SinkKind::{Http, Kafka, Mysql, Postgresql, Redis};
     let query = Query::parse(&spec.sql).ok()?;
@@ -98,7 +98,7 @@ fn lines(head: String, headers: &Named<impl AsRef<[u8]>>, body: &[u8]) -> String
     lines.join("\n")
 }
 
-/// Printable text as it is, and other bytes with escapes.
+/// Returns printable text unchanged, and escapes other bytes.
 fn text(bytes: &[u8]) -> String {
     match str::from_utf8(bytes) {
         Ok(text) if !text.contains(|c: char| c.is_control() && c != '\n') => text.to_owned(),

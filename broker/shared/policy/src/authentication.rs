@@ -1,39 +1,40 @@
-//! May this client connect? Cheap checks first, the password last and apart. Pure.
+//! Client authentication. Cheap checks run first; password verification is a separate, final step.
+//! Pure.
 
 use crate::password::PasswordHash;
 use crate::realm;
 use crate::snapshot::Policy;
 
-/// What a client proves its identity with.
+/// The credential that a client presents.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Credential<'a> {
     /// The Password field of CONNECT.
     Password(&'a [u8]),
     /// A client certificate that the listener verified and took the username from.
     Certificate {
-        /// From when on it is valid, in Unix seconds.
+        /// The start of the validity period, in Unix seconds.
         valid_from: u64,
     },
-    /// The word of the client: the listener believes it.
+    /// The listener trusts the username without verification.
     Believed,
-    /// Nothing.
+    /// No credential.
     None,
 }
 
-/// The answer to a connecting client.
+/// The result of authenticating a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub enum AuthDecision {
-    /// It may connect.
+    /// The client may connect.
     Accepted,
-    /// It may not.
+    /// The client is rejected.
     Refused(RefusalReason),
-    /// It may, if [`PasswordHash::verify`] says so of the password it sent; [`PasswordHash::cost`]
-    /// tells whether to ask in place or on another thread.
+    /// The client may connect if [`PasswordHash::verify`] accepts its password.
+    /// [`PasswordHash::cost`] determines whether to verify inline or on another thread.
     NeedsVerification(PasswordHash),
 }
 
-/// Why a client may not connect. Told to logs and metrics; the client learns less.
+/// Why a client is rejected, for logs and metrics. The client receives less detail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RefusalReason {
     /// No client record has this username.
@@ -42,11 +43,11 @@ pub enum RefusalReason {
     /// The user is suspended.
     #[error("the user is suspended")]
     Suspended,
-    /// The user may not take this client identifier.
-    #[error("the user may not take this client identifier")]
+    /// The user is not allowed to use this client ID.
+    #[error("the user may not use this client ID")]
     ClientIdNotAllowed,
     /// A username without password or certificate.
-    #[error("no password and no client certificate was given")]
+    #[error("no password or client certificate was provided")]
     CredentialMissing,
     /// A password for a user that has none.
     #[error("the user has no password")]
@@ -54,22 +55,20 @@ pub enum RefusalReason {
     /// A certificate for a user that has to send a password.
     #[error("the user may not authenticate with a certificate")]
     CertificateNotAccepted,
-    /// A certificate from before there was this user: it was issued to another one of that name.
-    #[error("the certificate is older than the user: it needs the one in the user's Secret")]
+    /// The certificate predates the user, so it was issued to an earlier user of that name.
+    #[error("the certificate is older than the user: use the certificate in the user's Secret")]
     CertificateTooOld,
-    /// Neither certificate nor user name where nothing but a certificate counts.
-    #[error(
-        "no client certificate with a user name was given, and the listener accepts nothing else"
-    )]
+    /// The listener accepts only certificates, and none with a username was presented.
+    #[error("the listener requires a client certificate that contains a username")]
     CertificateMissing,
     /// The password is wrong.
     #[error("wrong password")]
     WrongPassword,
-    /// No username, and the policy names no anonymous group.
+    /// No username, and the policy has no anonymous group.
     #[error("anonymous clients are refused")]
     AnonymousRefused,
-    /// The source of identity has disabled or locked the account.
-    #[error("the user is disabled at its source")]
+    /// The identity provider has disabled or locked the account.
+    #[error("the user is disabled in the identity provider")]
     DisabledAtSource,
     /// The token, the account or the certificate has expired.
     #[error("the credential has expired")]
@@ -77,17 +76,17 @@ pub enum RefusalReason {
     /// The token's signature, algorithm or claims are wrong.
     #[error("the token is invalid")]
     TokenInvalid,
-    /// The source refuses the user without a reason.
-    #[error("the source refuses the user")]
+    /// The identity provider rejected the user without a reason.
+    #[error("the identity provider rejected the user")]
     DeniedBySource,
-    /// The source's entry for this user is broken.
-    #[error("the source's entry for this user is unusable: see the broker's log")]
+    /// The identity provider's entry for this user is invalid.
+    #[error("the identity provider's entry for this user is unusable: see the broker's log")]
     UnusableIdentity,
-    /// A source that might know the user gives no answer.
-    #[error("a source of identity is unavailable")]
+    /// An identity provider that might have the user is not responding.
+    #[error("an identity provider is unavailable")]
     SourceUnavailable,
-    /// A source names a user who has a client record.
-    #[error("the name belongs to one of the broker's own users")]
+    /// An identity provider returned the name of a built-in user.
+    #[error("the username belongs to a built-in user")]
     NameTaken,
 }
 
@@ -117,9 +116,9 @@ impl RefusalReason {
 }
 
 impl Policy {
-    /// Decides over a connecting client, but for the password itself.
+    /// Authenticates a connecting client, leaving password verification to the caller.
     ///
-    /// Without a username the client is anonymous, whatever credential it has.
+    /// A client without a username is anonymous, regardless of its credential.
     pub fn authenticate(
         &self,
         username: Option<&str>,
@@ -145,7 +144,7 @@ impl Policy {
                     false => AuthDecision::Accepted,
                 }
             }
-            // An empty password proves nothing, even where a hash was made of it.
+            // An empty password is never accepted, even if the stored hash matches it.
             (Credential::None | Credential::Password([]), _) => {
                 AuthDecision::Refused(RefusalReason::CredentialMissing)
             }
@@ -156,8 +155,8 @@ impl Policy {
         }
     }
 
-    /// Whether the policy has room for this identity, credentials aside: what an established
-    /// connection is asked again after a change. A name that no record holds is a guest's.
+    /// Checks that the policy permits this identity, ignoring credentials. Established connections
+    /// are rechecked with it after a policy change. A username without a record is a guest.
     ///
     /// # Errors
     /// `UnknownUser`, `Suspended`, `ClientIdNotAllowed`, `AnonymousRefused` or `NameTaken`.
@@ -184,8 +183,8 @@ impl Policy {
     }
 }
 
-/// A guest is whom the listener believes, or a certificate names; a password proves nothing of a
-/// name without one.
+/// Authenticates a guest by trusted username or certificate. A guest has no hash to check a
+/// password against.
 fn guest(credential: Credential<'_>) -> AuthDecision {
     match credential {
         Credential::Certificate { .. } | Credential::Believed => AuthDecision::Accepted,

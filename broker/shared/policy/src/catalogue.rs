@@ -1,4 +1,4 @@
-//! Indexes over the catalogue. A change of a record updates only that record's part. Pure.
+//! Indexes over the catalogue, updated incrementally for each changed record. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,14 +25,14 @@ static DEFAULT_SETTINGS: Settings = Settings {
 
 type ByName = HashTrieMapSync<Box<str>, Arc<Entry>>;
 
-/// All that a policy derives from its records. A copy is cheap.
+/// The data that a policy derives from its records. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Indexes {
     clients: ByName,
     roles: ByName,
     groups: ByName,
     settings: Option<Arc<Entry>>,
-    /// A role or group, which need not exist, and a record that names it.
+    /// Pairs of a role or group, which need not exist, and a record that references it.
     references: RedBlackTreeSetSync<(RecordKey, RecordKey)>,
     /// The number of SCRAM credentials of each cost.
     scram_costs: RedBlackTreeMapSync<ScramCost, usize>,
@@ -46,7 +46,7 @@ impl Indexes {
         indexes
     }
 
-    /// The indexes of `later`, given that these are of `earlier`.
+    /// Updates the indexes of `earlier` to those of `later`.
     pub(crate) fn updated(&self, earlier: &Catalogue, later: &Catalogue) -> Self {
         let mut indexes = self.clone();
         for key in later.keys_changed_since(earlier) {
@@ -95,7 +95,7 @@ impl Indexes {
         }
     }
 
-    /// The names of the records that name `target`, in order. `key_of` selects their kind.
+    /// The sorted names of the records that reference `target`. `key_of` selects their kind.
     pub(crate) fn referrers(
         &self,
         target: RecordKey,

@@ -1,4 +1,4 @@
-//! Owners, kinds and indexes.
+//! Tests of record ownership, record kinds and indexes.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Digests of records. Pure.
+//! Record digests. Pure.
 //!
-//! A record's digest is SHA-256 over its fields, each as a tag, a length and its bytes, fields at
-//! their default left out: a field added later with a default leaves all digests as they are.
+//! A digest is SHA-256 over the record's fields, each encoded as tag, length and bytes. Fields with
+//! default values are omitted, so adding a field with a default changes no existing digest.
 
 pub use broker_records::{
     BUCKET_COUNT, BucketIndex, Digest, REVISION_DIGITS_SHOWN, Revision, bucket_of,
@@ -12,7 +12,7 @@ use crate::realm::RealmSettings;
 use crate::record::{Client, ClientIdPattern, Group, Record, Role, Settings};
 use crate::record::{Quotas, RoleAssignment, Substitution};
 
-/// The digest of a record, which should be in its normal form.
+/// Computes the digest of a record, which should be normalised.
 pub(crate) fn digest_of(record: &Record) -> Digest {
     let mut hasher = FieldHasher::new();
     match record {
@@ -29,7 +29,7 @@ pub(crate) fn digest_of(record: &Record) -> Digest {
     hasher.finish()
 }
 
-/// Hashes fields so that no two different records give the same bytes.
+/// Hashes fields in an unambiguous encoding.
 struct FieldHasher(Sha256);
 
 impl FieldHasher {

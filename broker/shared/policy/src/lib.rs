@@ -1,13 +1,13 @@
-//! Who may connect, what they may do, and how that policy is named, compared and changed.
+//! The access policy: authentication, authorisation, and policy revisions and changes.
 //!
-//! A policy is a set of dynamic-security [`Record`]s (clients, groups, roles, settings). They lie in
-//! a [`Catalogue`], beside records of other kinds. The digest over the operator's share is the
-//! [`Revision`]. A [`PolicyChange`] leads from one revision to another. [`Policy`] is an immutable
-//! snapshot that answers two questions: may this client connect ([`Policy::authenticate`]), and may
-//! it do this with that topic ([`Policy::authorizer`]).
+//! A policy is a set of dynamic-security [`Record`]s (clients, groups, roles, settings), stored in
+//! a [`Catalogue`] with records of other kinds. The [`Revision`] is the digest of the operator's
+//! records, and a [`PolicyChange`] moves from one revision to another. [`Policy`] is an immutable
+//! snapshot that authenticates clients ([`Policy::authenticate`]) and authorises topic access
+//! ([`Policy::authorizer`]).
 //!
-//! The operator compiles its resources into records and the brokers enforce them, so this crate
-//! stands below both. It is pure: no sockets, no clock, no randomness.
+//! The operator compiles its resources into records and the brokers enforce them, so both depend on
+//! this crate. It is pure: no sockets, no clock, no randomness.
 
 pub mod authentication;
 pub mod authorizer;

@@ -1,8 +1,8 @@
-//! Users whom a source of identity vouches for. Pure.
+//! External users, who are authenticated by an identity provider. Pure.
 //!
-//! Such a user has no record. The source's answer travels in the stored user name:
-//! `NUL realm NUL name NUL source NUL JSON`, where the realm may be empty. So every broker derives the
-//! same rights for a session, a will or a delayed message, without asking the source.
+//! An external user has no record. The provider's response is encoded in the stored username: `NUL
+//! realm NUL name NUL provider NUL JSON`, where the realm may be empty. Every broker thus derives
+//! the same permissions for a session, will or delayed message without querying the provider.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,44 +13,45 @@ use crate::login_acl::LoginRule;
 use crate::realm::{self, MARK};
 use crate::record::{ACLS_PER_ROLE_MAX, Acl, AclType, Quotas, Role, Substitution};
 
-/// The longest stored name. Each session of the user stores it.
+/// Maximum length of a stored username. Each of the user's sessions stores it.
 pub const STORED_BYTES_MAX: usize = 60 * 1024;
 
-/// The start of the names of the roles that hold a source's own rights.
+/// Name prefix of the roles that contain permissions granted by an identity provider.
 pub(crate) const SOURCE_ROLE: &str = "$source:";
 
-/// The role that stands for the absence of an ACL file. It does not overrule a source that is asked.
+/// The role used when there is no ACL file. It does not bypass a provider's per-topic checks.
 pub const EVERYTHING_ROLE: &str = "mosquitto:everything";
 
-/// The group of all outside users.
+/// The group of all external users.
 pub const EVERYONE: &str = "$outside";
 
-/// The group whose only member is the outside user with this name.
+/// The group whose only member is the external user with this name.
 pub fn group_of_user(name: &str) -> String {
     format!("$user:{name}")
 }
 
-/// Whether a source may put its users into this group. The broker and the operator reserve the others.
+/// Whether a provider may assign users to this group. Others are reserved for the broker and
+/// operator.
 pub fn is_open_group(group: &str) -> bool {
     let is_reserved = group.starts_with('$') || group.starts_with("k8s:");
     !is_reserved && !group.is_empty() && !group.contains(char::is_control)
 }
 
-/// A right from a table of mosquitto-go-auth.
+/// A permission from a mosquitto-go-auth table.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Grant {
     /// The action that it allows.
     pub acl_type: AclType,
-    /// A topic filter. `%u` and `%c` may stand anywhere in a level.
+    /// A topic filter. `%u` and `%c` may appear anywhere in a level.
     pub topic: String,
 }
 
-/// What a source has said about a user.
+/// The user attributes that an identity provider returned.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct OutsideUser {
-    /// The source's name.
+    /// The provider's name.
     #[serde(skip)]
     pub source: String,
     /// The user's groups, sorted.
@@ -59,14 +60,14 @@ pub struct OutsideUser {
     /// Limits on the user's connections and messages.
     #[serde(skip_serializing_if = "is_default")]
     pub quotas: Quotas,
-    /// Rights that are asked before those of the groups, sorted.
+    /// Permissions that are evaluated before those of the groups, sorted.
     #[serde(skip_serializing_if = "is_default")]
     pub grants: Vec<Grant>,
     /// Whether the user may use every topic but `$CONTROL`.
     #[serde(skip_serializing_if = "is_default")]
     pub is_superuser: bool,
-    /// Whether the source decides about each topic that no rule allows. The only grant is then that
-    /// of the will. Brokers that don't know this field go by the rules.
+    /// Whether the provider authorises each topic that no ACL allows. The only grant is then for
+    /// the will topic. Older brokers ignore this field and use only the ACLs.
     #[serde(skip_serializing_if = "is_default")]
     pub is_asked: bool,
     /// The login's own ACL, in order. Brokers below feature level 9 would ignore it.
@@ -86,14 +87,14 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 struct Stored {
     #[serde(flatten)]
     user: OutsideUser,
-    /// Many grants: the actions, and the topics that have just these. Brokers that don't know this
-    /// field grant nothing.
+    /// Compact form for many grants: topics grouped by their set of actions. Older brokers ignore
+    /// this field and grant nothing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     topics: Vec<(Vec<AclType>, Vec<String>)>,
 }
 
 impl OutsideUser {
-    /// Reads a stored user name. `None`: it is no outside user's, or it is damaged.
+    /// Parses a stored username; `None` if it is malformed or not an external user's.
     pub fn of(username: &str) -> Option<Self> {
         let source = realm::split(Some(username)).source?.to_owned();
         let (_, json) = username.rsplit_once(MARK)?;
@@ -113,7 +114,7 @@ impl OutsideUser {
         may_have.then(|| Self::of(username))?.filter(|user| !user.acl.is_empty())
     }
 
-    /// The user name that sessions store, outside any realm. `name` must not hold NUL.
+    /// Encodes the username that sessions store, without a realm. `name` must not contain NUL.
     pub fn stored_name(&self, name: &str) -> Arc<str> {
         let with = |json: serde_json::Result<String>| {
             format!("{MARK}{MARK}{name}{MARK}{}{MARK}{}", self.source, json.unwrap_or_default())
@@ -138,7 +139,7 @@ impl OutsideUser {
         Stored { user, topics: topics.into_iter().collect() }
     }
 
-    /// The role that holds the rights of a superuser. Replay is not among them.
+    /// The role with a superuser's permissions, which exclude replay.
     pub(crate) fn superuser_role(&self) -> Option<Role> {
         let types =
             AclType::ALL.into_iter().filter(|kind| !kind.is_literal() && *kind != AclType::Replay);
@@ -146,7 +147,7 @@ impl OutsideUser {
         self.is_superuser.then(|| self.role("superuser", rights))
     }
 
-    /// The roles that hold the grants: one, unless they are too many for a role.
+    /// The grants as one role, or several if they exceed a role's ACL limit.
     pub(crate) fn granted_roles(&self) -> impl Iterator<Item = Role> {
         self.grants.chunks(ACLS_PER_ROLE_MAX).map(|grants| {
             self.role("grants", grants.iter().map(|grant| (grant.acl_type, grant.topic.as_str())))
@@ -169,8 +170,8 @@ impl OutsideUser {
     }
 }
 
-/// The stored name of an [asked](OutsideUser::is_asked) user whose source allows the topic of its
-/// will. Every broker can then publish the will. `None`: no grant can name just this topic.
+/// Adds a will topic that the provider [authorised](OutsideUser::is_asked) to a stored username, so
+/// any broker can publish the will. `None` if no grant can match exactly this topic.
 pub fn with_will(username: &str, topic: &str) -> Option<Arc<str>> {
     let grant = Grant { acl_type: AclType::PublishClientSend, topic: topic.to_owned() };
     let user = OutsideUser { grants: vec![grant], ..OutsideUser::of(username)? };
@@ -186,7 +187,7 @@ pub fn mounted(username: &str, mount_point: Option<&str>) -> Option<Arc<str>> {
     Some(in_realm(parts.realm, &user.stored_name(parts.name?)))
 }
 
-/// Whether a grant with this topic would stand for a name.
+/// Whether a grant would interpret part of this topic as `%u` or `%c`.
 pub fn has_placeholder(topic: &str) -> bool {
     topic.contains("%u") || topic.contains("%c")
 }
@@ -199,16 +200,16 @@ pub fn in_realm(realm: Option<&str>, username: &Arc<str>) -> Arc<str> {
     }
 }
 
-/// Why the connection of an outside user ends.
+/// Why an external user is disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LoginEnd {
     /// The token, the account or the certificate has expired.
     Expired,
-    /// The source no longer accepts the user or the credential.
+    /// The provider no longer accepts the user or the credential.
     Revoked,
-    /// The source gives other groups or quotas. The next login gets them.
+    /// The provider returned different groups or quotas, which apply from the next login.
     Changed,
-    /// The source has been down for longer than its grace period.
+    /// The provider has been down for longer than its grace period.
     Unconfirmed,
 }
 
@@ -218,9 +219,9 @@ impl LoginEnd {
     pub const fn text(self) -> &'static str {
         match self {
             Self::Expired => "the credential has expired: connect with a new one",
-            Self::Revoked => "the source of identity no longer accepts this login",
+            Self::Revoked => "the identity provider no longer accepts this login",
             Self::Changed => "the user's groups or quotas have changed: connect again",
-            Self::Unconfirmed => "the source of identity has been unavailable for too long",
+            Self::Unconfirmed => "the identity provider has been unavailable for too long",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The rights of users whom a source vouches for.
+//! Tests of external users' permissions.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Placeholders in ACL topics that the broker doesn't substitute. Pure.
+//! Detection and correction of unsupported placeholders in ACL topics. Pure.
 //!
-//! A Deny with one would deny nothing. Every reader of ACLs therefore refuses it, or reports it and
-//! enforces its [`widened`] form. The authoriser corrects those that still reach it, such as ACLs
-//! that an earlier version stored.
+//! A Deny with such a placeholder would deny nothing. Every ACL parser therefore rejects it, or
+//! reports it and enforces its [`widened`] form. The authoriser corrects any that remain, such as
+//! ACLs stored by an earlier version.
 
 use crate::outside::has_placeholder;
 use crate::record::{Acl, Substitution};
@@ -14,10 +14,11 @@ const CLIENT_IDS: [&str; 5] =
     ["${clientid}", "${{clientid}}", "{client_id}", "$client-id", "${iot:ClientId}"];
 /// The letters that follow `%` in VerneMQ and EMQX 4, and `%u` in the wrong case.
 const FOREIGN_LETTERS: &str = "mCdaU";
-/// Words that make a placeholder of `{WORD}`, `<WORD>` and `$WORD`, ignoring case, `-` and `_`.
+/// Words for which `{WORD}`, `<WORD>` and `$WORD` count as placeholders, ignoring case, `-` and
+/// `_`.
 const WORDS: [&str; 5] = ["username", "user", "clientid", "clientusername", "vhost"];
 
-/// A level of an ACL's topic that looks like a placeholder, but would be compared as text.
+/// An ACL topic level that looks like a placeholder, but would be matched literally.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Mistake {
     /// It has another broker's syntax.
@@ -32,7 +33,7 @@ pub enum Mistake {
 }
 
 impl Mistake {
-    /// The first mistake in a topic whose `%u` and `%c` are substituted as `names` says.
+    /// The first placeholder error in a topic, under the substitution mode `names`.
     pub fn in_topic(topic: &str, allow: bool, names: Substitution) -> Option<Self> {
         if let Some(level) = foreign(topic) {
             return Some(Self::Foreign(level.to_owned()));
@@ -46,7 +47,7 @@ impl Mistake {
         (!allow).then(|| Self::Misplaced(level.to_owned()))
     }
 
-    /// The first mistake in an ACL of dynamic security or the admin API.
+    /// The first placeholder error in an ACL from dynamic security or the admin API.
     pub fn in_acl(acl: &Acl) -> Option<Self> {
         let names = match acl.acl_type.is_literal() {
             true => Substitution::Nowhere,
@@ -61,7 +62,7 @@ pub fn foreign(topic: &str) -> Option<&str> {
     topic.split('/').find(|level| is_foreign(level))
 }
 
-/// The topic with `%u` and `%c` for the levels that mean the same in another broker.
+/// Replaces other brokers' username and client ID placeholders with `%u` and `%c`.
 pub fn translated(topic: &str) -> String {
     map_levels(topic, |level| match level {
         _ if USERNAMES.contains(&level) => "%u",
@@ -83,7 +84,7 @@ pub fn widen_denial(acl: &mut Acl) {
     }
 }
 
-/// What a Deny with a [`Mistake`] was meant to deny, with `%u` and `%c` substituted anywhere.
+/// The intended form of a Deny with a [`Mistake`], with `%u` and `%c` substituted anywhere.
 pub(crate) fn corrected_denial(acl: &Acl, names: Substitution) -> Option<Acl> {
     let names = if acl.acl_type.is_literal() { Substitution::Nowhere } else { names };
     if acl.allow || Mistake::in_topic(&acl.topic, false, names).is_none() {

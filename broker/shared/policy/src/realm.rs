@@ -1,13 +1,13 @@
-//! Users and rights that hold for some listeners only. Pure.
+//! Realms: users and ACLs that apply only to specific listeners. Pure.
 //!
-//! A broker that stands alone may give listeners their own: a realm. Its records lie beside those that
-//! hold elsewhere, in one policy, which is put into force and enforced as one. What tells them apart
-//! is the user's name: `NUL realm NUL name`, and `NUL realm` for a client without one. MQTT forbids
-//! NUL in a user name, and so do password files and certificates, so nobody can write another realm's.
-//! A session keeps the whole name, whereby it is held to the rights of the listener that its client
-//! came in by last. Spec: MQTT 5.0 section 1.5.4 [MQTT-1.5.4-2].
+//! A stand-alone broker can assign listeners their own realm. The records of all realms form one
+//! policy, which is applied and enforced as a whole. The stored username identifies the realm: `NUL
+//! realm NUL name`, or `NUL realm` for an anonymous client. MQTT, password files and certificates
+//! all forbid NUL in usernames, so a client cannot forge a realm. A session stores the full name,
+//! and so has the permissions of the listener that its client last connected to. Spec: MQTT 5.0
+//! section 1.5.4 [MQTT-1.5.4-2].
 //!
-//! The name of an [outside user](crate::outside) has two more parts.
+//! The name of an [external user](crate::outside) has two more parts.
 
 use std::sync::Arc;
 
@@ -17,21 +17,21 @@ use crate::record::{DefaultAccess, Record};
 
 pub(crate) const MARK: char = '\0';
 
-/// What a realm's name and its own names are put together with, in names of groups and roles.
+/// Separates the realm from the rest of a group or role name.
 const SEPARATOR: &str = "/";
 
-/// A user's name, taken apart.
+/// The parts of a stored username.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RealmUser<'a> {
-    /// The realm; `None` for users who are in none.
+    /// The realm, if any.
     pub realm: Option<&'a str>,
-    /// What the client calls itself; `None` for one without user name.
+    /// The username that the client presented; `None` if anonymous.
     pub name: Option<&'a str>,
-    /// The source of identity that vouches for the user; `None` for the broker's own users.
+    /// The user's identity provider; `None` for built-in users.
     pub source: Option<&'a str>,
 }
 
-/// Takes a user's name apart.
+/// Splits a stored username into its parts.
 pub fn split(username: Option<&str>) -> RealmUser<'_> {
     let Some(rest) = username.and_then(|username| username.strip_prefix(MARK)) else {
         return RealmUser { realm: None, name: username, source: None };
@@ -41,7 +41,7 @@ pub fn split(username: Option<&str>) -> RealmUser<'_> {
     RealmUser { realm, name: parts.next(), source: parts.next() }
 }
 
-/// The name that this user's client record has. For an outside user: the name that it would have.
+/// The name of this user's client record, or the name that an external user's record would have.
 pub fn record_name(username: &str) -> &str {
     match split(Some(username)) {
         RealmUser { realm: None, name: Some(name), .. } => name,
@@ -52,23 +52,23 @@ pub fn record_name(username: &str) -> &str {
     }
 }
 
-/// A name that is the same for all logins of one user, whatever groups its source gave each time.
+/// Strips provider attributes such as groups, giving a name that is stable across logins.
 pub fn without_attributes(username: &Arc<str>) -> Arc<str> {
     let outside = split(Some(username)).source.and_then(|_| username.rsplit_once(MARK));
     outside.map_or_else(|| Arc::clone(username), |(user, _)| user.into())
 }
 
-/// The name that a group or a role has in a realm.
+/// Qualifies a group or role name with a realm.
 pub(crate) fn name_in(realm: &str, name: &str) -> String {
     [realm, SEPARATOR, name].concat()
 }
 
-/// What the client calls itself.
+/// The username that the client presented.
 pub fn name_of(username: Option<&str>) -> Option<&str> {
     split(username).name
 }
 
-/// The user with this name in a realm.
+/// Qualifies a username with a realm.
 pub fn user_in(realm: &str, name: Option<&str>) -> Arc<str> {
     match name {
         Some(name) => format!("{MARK}{realm}{MARK}{name}").into(),
@@ -76,34 +76,35 @@ pub fn user_in(realm: &str, name: Option<&str>) -> Arc<str> {
     }
 }
 
-/// Whether `user` may resume a session of `owner`. The listener and the groups make no difference, but
-/// namesakes from two sources are two users.
+/// Whether `user` may resume a session of `owner`. Listener and groups are ignored, but equal names
+/// from different providers are different users.
 ///
-/// An owner without a source may come from `mosquitto.db`. An outside user can't reach an own user's
-/// session that way: it is refused while the record exists, and the session ends with the record.
+/// An owner without a provider may come from `mosquitto.db`. This does not expose a built-in user's
+/// session: an external user of that name is rejected while the record exists, and the session is
+/// deleted with the record.
 pub fn may_resume(owner: Option<&str>, user: Option<&str>) -> bool {
     let (owner, user) = (split(owner), split(user));
     let is_imported = owner.source.is_none() && owner.realm == user.realm;
     owner.name == user.name && (owner.source == user.source || is_imported)
 }
 
-/// What holds for a realm in place of the settings' own.
+/// A realm's replacements for the global policy settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RealmSettings {
-    /// What is allowed where no ACL matches.
+    /// The actions allowed when no ACL matches.
     #[serde(default)]
     pub default_access: DefaultAccess,
-    /// The group of clients without user name; `None`: they are refused.
+    /// The group for anonymous clients; `null` rejects them.
     #[serde(default)]
     pub anonymous_group: Option<String>,
-    /// The group of clients whose user name no record holds; `None`: they are refused.
+    /// The group for usernames without a record; `null` rejects them.
     #[serde(default)]
     pub guest_group: Option<String>,
 }
 
-/// Puts records into a realm: users, groups and roles are named as its own, and what the settings
-/// say is given apart.
+/// Moves records into a realm by qualifying user, group and role names. Returns the settings
+/// separately.
 pub fn enter(realm: &str, records: Vec<Record>) -> (Vec<Record>, RealmSettings) {
     let own = |name: &mut String| *name = name_in(realm, name);
     let mut settings = RealmSettings::default();

@@ -1,4 +1,4 @@
-//! Users of one realm are none of another's.
+//! Tests of isolation between realms.
 
 use crate::realm::{RealmUser, enter, may_resume, name_of, split, user_in};
 use crate::record::DefaultAccess;

@@ -1,4 +1,4 @@
-//! Sets, changes and differences, as properties.
+//! Property tests of record sets, changes and diffs.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! New rights for many clients at once, after a change of the policy. Pure.
+//! Recomputes clients' permissions in bulk after a policy change. Pure.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,38 +9,38 @@ use crate::realm::record_name;
 use crate::record::RecordKind;
 use crate::snapshot::Policy;
 
-/// A change of a role with more holders than this concerns everybody.
+/// A change to a role with more users than this is treated as affecting all clients.
 const HOLDERS_MAX: usize = 64;
 
-/// Whom a change of the policy concerns, and what their rights are now.
+/// Determines the clients that a policy change affects, and their new permissions.
 ///
-/// The most frequent change that concerns everybody is an edit of a rule. Then clients that had the
-/// same rules have the same ones again, and are looked up once for all of them.
+/// The most common change that affects all clients is an ACL edit. Clients that shared a rule set
+/// still share one afterwards, so it is looked up only once.
 #[derive(Debug)]
 pub struct Renewal<'a> {
     policy: &'a Policy,
     /// Users whose own record has changed.
     users: BTreeSet<String>,
-    /// Users that hold a changed role, where those are few.
+    /// Users of a changed role, if there are few.
     holders: BTreeSet<&'a str>,
     scope: Scope,
-    /// New rights by the rules before; of one of the clients that had them.
+    /// Maps an old rule set's digest to the new authorizer of one client that used it.
     renewed: HashMap<Digest, Authorizer>,
 }
 
-/// What has changed beside records of users.
+/// The extent of a change, apart from user records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
     /// Nothing, or roles of a few users.
     Users,
-    /// Roles that were there before, and nothing else: who has which of them is as it was.
+    /// Only the contents of existing roles. Role assignments are unchanged.
     Rules,
-    /// Groups, settings, or which roles there are.
+    /// Groups, settings, or the set of roles.
     Everything,
 }
 
 impl Policy {
-    /// Looks at what has changed since an earlier policy.
+    /// Compares this policy with an earlier one.
     pub fn renewal_since(&self, earlier: &Self) -> Renewal<'_> {
         let (mut users, mut scope) = (BTreeSet::new(), Scope::Users);
         let mut holders = BTreeSet::new();
@@ -74,17 +74,17 @@ impl Renewal<'_> {
         username.is_some_and(|username| self.users.contains(record_name(username)))
     }
 
-    /// Whether this user's rights, or right to be there, may have changed.
+    /// Whether this user's permissions, including permission to connect, may have changed.
     pub fn concerns(&self, username: Option<&str>) -> bool {
         self.scope != Scope::Users || self.singles_out(username)
     }
 
-    /// Whether no client's rights can have changed.
+    /// Whether the change affects no client's permissions.
     pub fn is_empty(&self) -> bool {
         self.scope == Scope::Users && self.users.is_empty() && self.holders.is_empty()
     }
 
-    /// The users that are concerned, by the names of their records; `None`: everybody is.
+    /// The record names of the affected users; `None` if all are affected.
     pub fn only_users(&self) -> Option<impl Iterator<Item = &str>> {
         let users =
             self.users.iter().map(String::as_str).chain(self.holders.iter().map(|name| &**name));
@@ -95,12 +95,12 @@ impl Renewal<'_> {
         self.names(username) || username.is_some_and(|username| self.holders.contains(username))
     }
 
-    /// Whether clients whose own records are as they were may have lost the right to be there.
+    /// Whether clients with unchanged records may no longer be allowed to connect.
     pub fn concerns_admission(&self) -> bool {
         self.scope == Scope::Everything
     }
 
-    /// The rights of a client who had `before`; `None`: they are the same.
+    /// Returns the new authorizer for a client that had `before`; `None` if it is unchanged.
     pub fn renew(
         &mut self,
         before: &Authorizer,
@@ -164,7 +164,7 @@ mod tests {
         .unwrap()
     }
 
-    /// Each client's rights by renewal are those that it would be given anew.
+    /// Checks that each client's updated permissions equal those computed from scratch.
     fn check(upserts: Vec<Record>, removals: Vec<RecordKey>) -> Vec<&'static str> {
         let earlier = policy();
         let later = earlier.apply(&earlier.change(upserts, removals).unwrap()).unwrap();

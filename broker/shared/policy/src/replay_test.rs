@@ -1,4 +1,4 @@
-//! Only a rule about replay opens the past of a stream.
+//! Tests that only a replay ACL permits stream replay.
 
 use crate::outside::{EVERYONE, OutsideUser};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     RoleAssignment, Settings,
 };
 
-/// `ann` and all outside users have these ACLs, and every default allows.
+/// `ann` and all external users have these ACLs, and default access allows everything.
 fn policy(acls: impl IntoIterator<Item = (AclType, &'static str, bool)>) -> Policy {
     let open = DefaultAccess { publish_client_send: true, subscribe: true, ..Default::default() };
     let acls = acls.into_iter().map(|(acl_type, topic, allow)| Acl {

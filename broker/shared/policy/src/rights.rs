@@ -1,4 +1,4 @@
-//! Assembles the rights of a connection from its user's roles and groups. Pure.
+//! Resolves a connection's permissions from its user's roles and groups. Pure.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::record_set::Entry;
 use crate::snapshot::Policy;
 
 impl Policy {
-    /// What holds in the realm that the name is of, for whom no record is.
+    /// The default access and fallback groups of the username's realm.
     pub(crate) fn strangers(&self, username: Option<&str>) -> Strangers<'_> {
         let settings = self.settings();
         let Some(realm) = realm::split(username).realm else {
@@ -31,27 +31,27 @@ impl Policy {
         })
     }
 
-    /// The rights of a connection. A client without a username has those of the anonymous group;
-    /// an unknown username has those of the guest group. A suspended client keeps its rights: it is refused when it
-    /// connects, and its session loses nothing meanwhile.
+    /// Returns a connection's permissions. Anonymous clients use the anonymous group, and unknown
+    /// usernames the guest group. A suspended user keeps its permissions: it cannot connect, but
+    /// its session loses nothing meanwhile.
     ///
-    /// Cost: a few hashes, and the compilation of a rule set unless one with the same ordered
-    /// roles is in use.
+    /// Cost: a few hashes, and the compilation of a rule set unless one with the same ordered roles
+    /// is in use.
     pub fn authorizer(&self, username: Option<&str>, client_id: &str) -> Authorizer {
         let authorizer = self.authorizer_of(username.map(Arc::from), client_id.into());
-        // The next retained or delayed message is often of the same client.
+        // The next retained or delayed message is often from the same client.
         self.compiled.keep(&authorizer);
         authorizer
     }
 
-    /// As [`Self::authorizer`], for a caller that keeps the names as well: they are shared.
+    /// Like [`Self::authorizer`], but shares the name allocations with the caller.
     pub fn authorizer_of(&self, username: Option<Arc<str>>, client_id: Arc<str>) -> Authorizer {
         let user = realm::split(username.as_deref());
         let strangers = self.strangers(username.as_deref());
         let source = self.rule_source(username.as_deref(), strangers);
         let rules = self.compiled.rule_set(source, strangers.default_access);
         let acl = username.as_deref().and_then(|name| LoginAcl::of(name, &client_id));
-        // Users may choose their names at a source: `ann/x` must not reach the topics of `ann`.
+        // External users may choose their own names: `ann/x` must not access the topics of `ann`.
         let username_only_denies =
             user.source.and(user.name).is_some_and(|name| name.contains('/'));
         let username = match (user.realm, user.source) {
@@ -65,7 +65,7 @@ impl Policy {
         )
     }
 
-    /// The roles of a stored user name, in evaluation order.
+    /// The roles of a stored username, in evaluation order.
     pub fn roles_of(&self, username: &str) -> Vec<Role> {
         let source = self.rule_source(Some(username), self.strangers(Some(username)));
         let (RuleSource::Roles(entries) | RuleSource::Asked(entries)) = source else {
@@ -79,7 +79,8 @@ impl Policy {
         acl.into_iter().chain(roles).collect()
     }
 
-    /// The groups of a stored user name. A client without a record has the anonymous or the guest group.
+    /// The groups of a stored username. A client without a record is in the anonymous or guest
+    /// group.
     pub fn groups_of(&self, username: Option<&str>) -> Vec<String> {
         let strangers = self.strangers(username);
         let Some(username) = realm::name_of(username).and(username) else {
@@ -92,7 +93,7 @@ impl Policy {
         }
     }
 
-    /// The quotas of a stored user name; `None` for a guest.
+    /// The quotas of a stored username; `None` for a guest.
     pub fn quotas_of(&self, username: &str) -> Option<Quotas> {
         let own = self.client(username).map(|client| client.quotas);
         own.or_else(|| Some(OutsideUser::of(username)?.quotas))
@@ -118,7 +119,7 @@ impl Policy {
         }
     }
 
-    /// A source gives its groups no order, so the priorities of their roles decide across all groups.
+    /// A provider's groups are unordered, so their roles are merged by priority.
     fn ordered_roles_of_outsider(
         &self,
         user: RealmUser<'_>,
@@ -144,8 +145,8 @@ impl Policy {
         once_each(assigned.into_iter().filter_map(|role| self.catalogue.role(&role.name).cloned()))
     }
 
-    /// The client's own roles, then those of its groups, each in evaluation order, each once.
-    /// Assignments are in that order already: the records are in their normal form.
+    /// The client's direct roles, then its groups' roles, in evaluation order without duplicates.
+    /// Records are normalised, so assignments are already sorted.
     fn ordered_roles_of_client(&self, client: &Client) -> Vec<Arc<Entry>> {
         let own = client.roles.iter().filter_map(|role| self.catalogue.role(&role.name).cloned());
         let is_dynamic = |key| self.records().check(Owner::Dynsec, &key).is_ok();
@@ -153,7 +154,8 @@ impl Policy {
             let groups = client.groups.iter().map(|group| group.name.as_str());
             return once_each(own.chain(self.ordered_roles_of_groups(groups)));
         }
-        // Among equal memberships, an MqttAcl's priority must not lose to the name of a group.
+        // Among groups of equal priority, MqttAcl priority must take precedence over the group
+        // name.
         let equals = client.groups.chunk_by(|one, next| one.priority == next.priority);
         once_each(own.chain(equals.flat_map(|equal| {
             let names = equal.iter().map(|group| group.name.as_str());
@@ -174,7 +176,7 @@ impl Policy {
     }
 }
 
-/// What holds for clients for whom no record is, and where no ACL matches.
+/// A realm's default access, and its groups for clients without a record.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Strangers<'a> {
     pub(crate) default_access: DefaultAccess,
@@ -182,12 +184,12 @@ pub(crate) struct Strangers<'a> {
     pub(crate) guest_group: Option<&'a str>,
 }
 
-/// A role that is in no catalogue; `None` if it is invalid.
+/// An entry for a synthetic role that is not in the catalogue; `None` if it is invalid.
 pub(crate) fn unlisted(role: Role) -> Option<Arc<Entry>> {
     Record::Role(role).into_entry().ok().map(Arc::new)
 }
 
-/// A role that was asked before gives the same answer when it is asked again.
+/// Removes repeated roles, which cannot change a decision.
 fn once_each(roles: impl Iterator<Item = Arc<Entry>>) -> Vec<Arc<Entry>> {
     let mut ordered: Vec<Arc<Entry>> = Vec::new();
     for role in roles {

@@ -1,4 +1,4 @@
-//! A policy as brokers hold it: immutable, shared by all workers, cheap to derive. Pure.
+//! The immutable policy snapshot that a broker's workers share. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use crate::record::{Client, Group, InvalidRecord, Record, RecordKey, RecordKind,
 use crate::record_set::{Catalogue, ChangeError, Edit, EditError, PolicyChange, RecordSet};
 use crate::scram::ScramCost;
 
-/// An immutable policy. A copy is cheap, and so is a policy derived by a change: they share what
-/// did not change, and the rule sets compiled so far.
+/// An immutable policy. Cloning it or applying a change is cheap, because unchanged records and
+/// compiled rule sets are shared.
 #[derive(Debug, Clone, Default)]
 pub struct Policy {
     records: Catalogue,
-    /// Of the same records.
+    /// Indexes over the records.
     pub(crate) catalogue: Indexes,
     pub(crate) compiled: Arc<RuleSetCache>,
     serial: u64,
 }
 
-/// How many records of each kind a policy has.
+/// A policy's record counts by kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PolicyCounts {
@@ -50,7 +50,7 @@ impl From<Catalogue> for Policy {
 }
 
 impl Policy {
-    /// The policy of these records; of several with one key the last stays.
+    /// Builds a policy from records. For duplicate keys, the last record wins.
     ///
     /// # Errors
     /// The first record that is invalid.
@@ -58,11 +58,11 @@ impl Policy {
         RecordSet::from_records(records).map(Self::from)
     }
 
-    /// The policy that a change leads to.
+    /// Returns the policy with a change applied.
     ///
     /// # Errors
-    /// The change leads from another revision, holds an invalid record, or does not lead to the
-    /// revision it names.
+    /// The change has the wrong base revision, contains an invalid record, or does not produce its
+    /// target revision.
     pub fn apply(&self, change: &PolicyChange) -> Result<Self, ChangeError> {
         self.records.apply(change).map(|records| self.derived(records))
     }
@@ -80,24 +80,24 @@ impl Policy {
         Self { records, catalogue, compiled: Arc::clone(&self.compiled), serial: self.serial }
     }
 
-    /// The one edit that leads here from `earlier`.
+    /// A single edit that transforms `earlier` into this policy.
     pub fn edit_since(&self, earlier: &Self, owner: Owner) -> Edit {
         let mut edits = self.records.edits_since(&earlier.records, owner, usize::MAX);
         edits.pop().unwrap_or_else(|| Edit::new(owner))
     }
 
-    /// Rises with each committed change of any record. From feature level 4 on it is the same on all
-    /// brokers: the log index of that change.
+    /// Increases with each committed record change. From feature level 4, it is that change's Raft
+    /// log index, and so is the same on all brokers.
     pub const fn serial(&self) -> u64 {
         self.serial
     }
 
-    /// For the replicated state, which numbers its policies.
+    /// Sets the serial number. Called by the replicated state.
     pub const fn set_serial(&mut self, serial: u64) {
         self.serial = serial;
     }
 
-    /// The change that puts these records in and takes those out.
+    /// Builds a change from these upserts and removals.
     ///
     /// # Errors
     /// The first record that is invalid.
@@ -119,7 +119,7 @@ impl Policy {
         &self.records
     }
 
-    /// The name of the [declared](Self::declared) records' content. Other owners don't change it.
+    /// The digest of the [declared](Self::declared) records. Other owners' edits do not change it.
     pub fn revision(&self) -> Revision {
         self.declared().revision()
     }
@@ -142,7 +142,7 @@ impl Policy {
         }
     }
 
-    /// What most of the SCRAM credentials cost; the default where there is none.
+    /// The most common cost among the SCRAM credentials, or the default if there are none.
     pub fn scram_cost(&self) -> ScramCost {
         self.catalogue.scram_cost()
     }
@@ -195,7 +195,7 @@ impl Policy {
         names.filter_map(|name| self.client(name))
     }
 
-    /// The clients that hold a role directly, by name.
+    /// The clients that are assigned a role directly, sorted by name.
     pub fn clients_with_role<'a>(
         &'a self,
         role: &str,
@@ -204,7 +204,7 @@ impl Policy {
         names.filter_map(|name| self.client(name))
     }
 
-    /// The groups that hold a role, by name.
+    /// The groups that are assigned a role, sorted by name.
     pub fn groups_with_role<'a>(&'a self, role: &str) -> impl Iterator<Item = &'a Group> + use<'a> {
         let names = self.catalogue.referrers(RecordKey::role(role), RecordKey::group);
         names.filter_map(|name| self.group(name))
@@ -220,12 +220,12 @@ impl Policy {
         self.records.of_kind(RecordKey::of::<K>("")).filter_map(Record::read)
     }
 
-    /// How many records there are.
+    /// Record counts by kind.
     pub fn counts(&self) -> PolicyCounts {
         self.catalogue.counts()
     }
 
-    /// Whose sessions a change may concern: everyone's, or those of some users.
+    /// The sessions that the changes since `earlier` may affect.
     pub fn impact_since(&self, earlier: &Self) -> Impact {
         let mut users = BTreeSet::new();
         for key in self.records.keys_changed_since(&earlier.records) {
@@ -246,7 +246,7 @@ impl Policy {
     }
 }
 
-/// Whose sessions have to be looked at after a change.
+/// The sessions to recheck after a policy change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Impact {
     /// Any session: a role, a group or the settings changed.

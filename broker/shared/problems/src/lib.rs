@@ -1,4 +1,4 @@
-//! The catalogue of problems that follow from broker statuses, for the console and the plugin. Pure.
+//! Derives cluster problems from broker statuses, for the console and the kubectl plugin. Pure.
 
 mod resources;
 
@@ -10,10 +10,10 @@ use broker_admin_api::{
     ReceivedDiagnosis, SilentBroker,
 };
 
-/// Further problems show when the first ones are solved.
+/// The maximum number of problems reported at once.
 const PROBLEMS_MAX: usize = 100;
 
-/// What one broker has learnt of the cluster.
+/// One broker's view of the cluster.
 pub struct Facts<'a> {
     /// The brokers that responded.
     pub statuses: Vec<&'a BrokerStatus>,
@@ -34,9 +34,9 @@ pub struct Facts<'a> {
 /// A problem in one broker's status.
 #[derive(Debug, PartialEq, Eq)]
 pub enum BrokerProblem<'a> {
-    /// A user, not the operator, has drained it.
+    /// The broker was drained by a user, not by the operator.
     ManuallyDrained,
-    /// It accepts no clients for another reason.
+    /// The broker is not accepting clients for another reason.
     NotReady,
     /// Its link to this peer is down or unstable. A link that is down may have an error.
     Link(&'a str, Option<&'a str>),
@@ -72,14 +72,14 @@ pub fn problem(
     Problem { severity, subject, name: name.map(str::to_owned), title, detail, next_step }
 }
 
-/// A broker's own words as a sentence. They may begin with a name, so their case stays.
+/// Formats a broker's message as a sentence. Case is preserved, as it may start with a name.
 pub fn cause(words: &str) -> String {
     format!("Cause: {}.", words.trim_end_matches('.'))
 }
 
 impl Facts<'_> {
-    /// Each group of problems can cause those behind it. What does no harm yet comes last.
-    /// `failures` and `warnings` are those of the declared kinds.
+    /// Returns the health and the problems, with causes before effects and early warnings last.
+    /// `failures` and `warnings` come from the declared kinds.
     pub fn judge(&self, [failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {
         let (lagging, warnings) =
             warnings.into_iter().partition(|it| it.subject == ProblemSubject::Stream);
@@ -113,7 +113,7 @@ impl Facts<'_> {
         self.statuses.iter().copied()
     }
 
-    /// A silent broker with a link runs, and may be of an older version.
+    /// An unresponsive broker with a live peer link is running, possibly an older version.
     fn is_linked(&self, name: &str) -> bool {
         self.statuses().flat_map(|of| &of.peers).any(|peer| peer.name == name && peer.outbound)
     }
@@ -124,7 +124,7 @@ impl Facts<'_> {
     }
 
     fn quorum(&self) -> Option<Problem> {
-        // A broker that stands alone only says that it is not ready.
+        // A stand-alone broker is only reported as not ready.
         if self.has_quorum || self.is_alone {
             return None;
         }
@@ -133,8 +133,8 @@ impl Facts<'_> {
         let voters: Vec<_> = members.filter(|member| member.voter).collect();
         if voters.is_empty() {
             let texts = [
-                "The cluster is not founded yet",
-                "No broker that answers is a member of a cluster, so none takes clients.",
+                "The cluster is not bootstrapped yet",
+                "No reachable broker is a cluster member, so none accepts clients.",
                 "Wait for the operator. If nothing happens, run `kubectl mqtt why`.",
             ];
             return Some(problem(Critical, ProblemSubject::Cluster, None, texts));
@@ -143,11 +143,11 @@ impl Facts<'_> {
         let present = voters.iter().filter(|voter| answers(voter.node_id)).count();
         let (all, needed) = (voters.len(), voters.len() / 2 + 1);
         let detail = format!(
-            "{present} of {all} voters answer here, and a quorum needs {needed}. Without a leader, \
-             durable sessions, retained messages and rights can't change."
+            "{present} of {all} voters are reachable, and a quorum needs {needed}. Without a \
+             leader, durable sessions, retained messages and the access policy cannot change."
         );
         let next_step = match present < needed {
-            true => "Bring the missing brokers back, or repair the network between them.",
+            true => "Restart the missing brokers, or repair the network between them.",
             false => "Wait a few seconds for the election. Then read the brokers' logs.",
         };
         let texts = ["The cluster has no quorum", &detail, next_step];
@@ -157,40 +157,43 @@ impl Facts<'_> {
     fn silence(&self, SilentBroker { broker, reason }: &SilentBroker) -> Problem {
         let (title, next_step) = match self.is_linked(broker) {
             true => (
-                format!("Broker {broker} runs, but does not report"),
+                format!("Broker {broker} is running but reports no status"),
                 "Finish the upgrade if it has an older version. Otherwise check its CPU and log.",
             ),
             false => (
-                format!("Broker {broker} does not answer"),
-                "Check that it runs, and read its log. Then check the network between the brokers.",
+                format!("Broker {broker} is not responding"),
+                "Check that it is running, and read its log. Then check the network between brokers.",
             ),
         };
         let mut links = self.statuses().flat_map(|of| &of.peers).filter(|to| to.name == *broker);
         let why = cause(links.find_map(|link| link.last_error.as_ref()).unwrap_or(reason));
-        let detail = format!("{why} The numbers here lack its part.");
+        let detail = format!("{why} The statistics shown exclude this broker.");
         let severity = if self.has_quorum { Warning } else { Critical };
         problem(severity, ProblemSubject::Broker, Some(broker), [&title, &detail, next_step])
     }
 
     fn unready(&self) -> Vec<Problem> {
-        // The missing quorum explains them all.
+        // Without a quorum, the quorum problem already explains unready brokers.
         let unready = self.statuses().filter(|of| !of.ready && (self.has_quorum || self.is_alone));
         let one = |BrokerStatus { name, state, ready_message, .. }: &BrokerStatus| {
             let next_step = match state {
-                _ if self.is_alone => "Wait for the end of its start, and read its log.",
-                BrokerState::Draining => "Wait for its restart or removal, which a drain precedes.",
+                _ if self.is_alone => "Wait for it to finish starting, and read its log.",
+                BrokerState::Draining => "It is being drained. Wait for its restart or removal.",
                 BrokerState::Uninitialised => "Wait until the operator adds it to the cluster.",
                 _ => "Wait until it has caught up. If it does not, read its log.",
             };
             let severity = if self.may_serve() { Warning } else { Critical };
-            let texts =
-                [&format!("Broker {name} takes no clients"), &cause(ready_message), next_step];
+            let texts = [
+                &format!("Broker {name} is not accepting clients"),
+                &cause(ready_message),
+                next_step,
+            ];
             problem(severity, ProblemSubject::Broker, Some(name), texts)
         };
         unready.map(one).collect()
     }
 
-    /// The links between brokers that both answer.
+    /// Problems with links between responding brokers.
     fn links(&self) -> Vec<Problem> {
         let mut broken = BTreeMap::<_, BTreeSet<_>>::new();
         for status in self.statuses() {
@@ -201,9 +204,9 @@ impl Facts<'_> {
             }
         }
         let one = |(name, from): (&str, BTreeSet<&str>)| {
-            let title = format!("Links to broker {name} are down or keep closing");
+            let title = format!("Links to broker {name} are down or unstable");
             let from = Vec::from_iter(from).join(", ");
-            let detail = format!("Messages from {from} to its clients can be late or lost.");
+            let detail = format!("Messages from {from} to its clients may be delayed or lost.");
             let next_step = "Check the network between these brokers, and their CPU.";
             problem(Warning, ProblemSubject::Broker, Some(name), [&title, &detail, next_step])
         };
@@ -213,10 +216,11 @@ impl Facts<'_> {
     fn sources(&self) -> Vec<Problem> {
         let failing: BTreeMap<_, _> = self.statuses().flat_map(|of| &of.failing_sources).collect();
         let one = |(name, why): (&String, &String)| {
-            let title = format!("The source of identity {name} fails");
+            let title = format!("Identity provider {name} is failing");
             let detail =
-                format!("{} Its users are refused unless an answer is cached.", cause(why));
-            let next_step = "Check that the source runs, and its address and credentials.";
+                format!("{} Its users are rejected unless a response is cached.", cause(why));
+            let next_step =
+                "Check that the provider is running, and verify its address and credentials.";
             problem(Critical, ProblemSubject::Source, Some(name), [&title, &detail, next_step])
         };
         failing.into_iter().map(one).collect()
@@ -224,9 +228,9 @@ impl Facts<'_> {
 
     fn losses(&self) -> Option<Problem> {
         let texts = [
-            "Clients lose messages",
+            "Clients are losing messages",
             "In the last minute, queues were full or subscribers read too slowly.",
-            "Sort the clients by drops or by queue. Make them faster, or raise their limits.",
+            "Sort the clients by drops or queue length. Speed them up, or raise their limits.",
         ];
         self.is_losing.then(|| problem(Warning, ProblemSubject::Clients, None, texts))
     }

@@ -1,4 +1,4 @@
-//! The problems of what runs out: room and certificates. Pure.
+//! Capacity and certificate problems. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use broker_admin_api::{BrokerStatus, Fill, Problem, ProblemSeverity, ProblemSubj
 use super::{Facts, cause, problem};
 
 const NEARLY_FULL_PERCENT: u64 = 90;
-/// A disk with this much room is not nearly full, however large it is.
+/// A disk with this much free space is never reported as nearly full.
 const AMPLE_DISK_BYTES: u64 = 2 << 30;
-/// People renew a stand-alone broker's certificate.
+/// A stand-alone broker's certificate is renewed manually, which needs more notice.
 const NOTICE_ALONE_SECONDS: i64 = 7 * 24 * 3_600;
 /// A cluster's certificates may live for only a day, and the operator reports a failed renewal.
 const NOTICE_IN_CLUSTER_SECONDS: i64 = 3_600;
 
-/// What it limits, how full that is, what happens at the limit, and the next step.
+/// The resource name, its usage, the effect of reaching the limit, and the next step.
 type Limit = (&'static str, fn(&Usage) -> Fill, &'static str, &'static str);
 
 const LIMITS: [Limit; 8] = [
@@ -25,26 +25,26 @@ const LIMITS: [Limit; 8] = [
             true => usage.disk,
             false => Fill::default(),
         },
-        "messages that must be stored are refused",
+        "messages that must be stored are rejected",
         "Enlarge the disk, or delete sessions with long queues.",
     ),
     (
         "memory",
         |usage| usage.memory,
-        "new clients are refused",
+        "new clients are rejected",
         "Give the broker more memory, or delete sessions with long queues.",
     ),
     (
         "connections",
         |usage| usage.connections,
-        "new clients are refused",
-        "Raise the limit of connections, or spread the clients over more brokers.",
+        "new clients are rejected",
+        "Raise the connection limit, or spread the clients over more brokers.",
     ),
     (
         "durable sessions",
         |usage| usage.sessions,
-        "no further session is stored",
-        "Delete the sessions of clients that are gone, or raise the limit.",
+        "new sessions are not stored",
+        "Delete abandoned sessions, or raise the limit.",
     ),
     ("queued messages", |usage| usage.queued_messages, "messages are dropped", LONG_QUEUES),
     ("queued bytes", |usage| usage.queued_bytes, "messages are dropped", LONG_QUEUES),
@@ -52,12 +52,12 @@ const LIMITS: [Limit; 8] = [
     ("retained bytes", |usage| usage.retained_bytes, NOT_RETAINED, OLD_RETAINED),
 ];
 const LONG_QUEUES: &str =
-    "Sort the clients by queue. Delete those that are gone, or raise the limit.";
-const NOT_RETAINED: &str = "no further message is retained";
-const OLD_RETAINED: &str = "Delete retained messages that nobody needs, or raise the limit.";
+    "Sort the clients by queue length. Delete abandoned sessions, or raise the limit.";
+const NOT_RETAINED: &str = "new messages are not retained";
+const OLD_RETAINED: &str = "Delete obsolete retained messages, or raise the limit.";
 
 impl Facts<'_> {
-    /// The limits that some broker has reached (`Critical`), or else is near to (`Warning`).
+    /// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
     pub(super) fn limits(&self, severity: ProblemSeverity) -> Vec<Problem> {
         let one = |(what, fill, effect, next_step): Limit| {
             let percent = |of: &BrokerStatus| fill(of.usage.as_ref()?).percent();
@@ -65,8 +65,8 @@ impl Facts<'_> {
             let full: Vec<_> =
                 full.filter(|(_, percent)| *percent >= NEARLY_FULL_PERCENT).collect();
             let title = match (full.iter().map(|(_, percent)| *percent).max()?, severity) {
-                (100, Critical) => format!("The limit of {what} is reached"),
-                (..100, Warning) => format!("The limit of {what} is near"),
+                (100, Critical) => format!("The {what} limit has been reached"),
+                (..100, Warning) => format!("The {what} limit is almost reached"),
                 _ => return None,
             };
             let uses: Vec<_> =
@@ -96,7 +96,7 @@ impl Facts<'_> {
         is_meant: impl Fn(i64) -> bool,
     ) -> Vec<Problem> {
         let next_step = match self.is_alone {
-            true => "Replace its files. The broker reads them again by itself.",
+            true => "Replace the certificate files. The broker reloads them automatically.",
             false => "Run `kubectl mqtt why` to learn why it was not renewed.",
         };
         let mut problems = Vec::new();
@@ -106,7 +106,7 @@ impl Facts<'_> {
                 if served.as_ref().is_some_and(|of| is_meant(of.not_after.saturating_sub(self.now)))
                 {
                     let title = format!("The {kind} certificate of {name} {words}");
-                    let detail = format!("{others} refuse an expired certificate.");
+                    let detail = format!("{others} reject an expired certificate.");
                     let texts = [&title, &detail, next_step];
                     problems.push(problem(
                         severity,
@@ -120,22 +120,22 @@ impl Facts<'_> {
         problems
     }
 
-    /// Files that were refused, and checks of revocation that are out of date.
+    /// Rejected certificate files and stale revocation checks.
     pub(super) fn certificate_files(&self) -> Vec<Problem> {
         let refused = self.statuses().filter_map(|BrokerStatus { name, certificates, .. }| {
             let why = cause(&certificates.last_reload_error.as_ref()?.message);
-            let title = format!("Broker {name} refuses its new certificate files");
-            let detail = format!("{why} The earlier files stay in force.");
-            let texts = [&title, &detail, "Correct the file that the cause names."];
+            let title = format!("Broker {name} rejected its new certificate files");
+            let detail = format!("{why} The previous files remain in use.");
+            let texts = [&title, &detail, "Correct the file named in the cause."];
             Some(problem(Warning, ProblemSubject::Certificate, Some(name), texts))
         });
         let checks = self.statuses().flat_map(|status| &status.certificates.revocation_checks);
         let stale = checks.filter_map(|of| Some((&of.origin, (of.stale.as_ref()?, &of.failure))));
         let stale = BTreeMap::from_iter(stale).into_iter().map(|(origin, (stale, failure))| {
-            let title = format!("The revocations of {origin} are out of date");
+            let title = format!("Revocation data from {origin} is out of date");
             let detail =
                 cause(&failure.as_ref().map_or(stale.clone(), |why| format!("{stale}; {why}")));
-            let texts = [&title, &detail, "Renew the list, or make its server reachable."];
+            let texts = [&title, &detail, "Renew the CRL, or make its server reachable."];
             problem(Warning, ProblemSubject::Certificate, None, texts)
         });
         refused.chain(stale).collect()

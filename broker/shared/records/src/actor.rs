@@ -1,14 +1,14 @@
-//! The author of a change. Pure data.
+//! The actor to which a change or audit entry is attributed. Pure data.
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The way by which an actor reached the broker.
+/// The interface that an actor used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Via {
-    /// An object that the operator reads, such as an `MqttAcl`.
+    /// A resource that the operator reads, such as an `MqttAcl`.
     Object,
     /// A `$CONTROL` topic.
     Control,
@@ -18,28 +18,28 @@ pub enum Via {
     AdminApi,
     /// Any other MQTT packet.
     Mqtt,
-    /// The broker acted by itself.
+    /// The broker itself.
     Broker,
 }
 
-/// A user, program or file that acts.
+/// The user, tool or file responsible for an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Actor {
-    /// Its way to the broker.
+    /// The interface used.
     pub via: Via,
-    /// Its name; empty if it gave none.
+    /// The actor's name; empty if none was provided.
     pub name: String,
     /// Its network address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
-    /// Its MQTT client identifier.
+    /// The MQTT client ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
 }
 
 impl Actor {
-    /// An actor without an address or a client identifier.
+    /// An actor without an address or client ID.
     pub fn new(via: Via, name: impl Into<String>) -> Self {
         Self { via, name: name.into(), address: None, client_id: None }
     }

@@ -1,4 +1,4 @@
-//! The records of all owners. Pure.
+//! The catalogue: an immutable map of all records, with their owners and origins. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::key::{RecordKey, RecordKind};
 use crate::owner::{Owner, Ownership};
 use crate::record_set::RecordSet;
 
-/// Longest origin, in bytes. A longer one is cut.
+/// Maximum length of an origin, in bytes. Longer ones are truncated.
 const ORIGIN_BYTES_MAX: usize = 512;
 
 /// The owner and origin of a record, as a snapshot stores them.
@@ -27,11 +27,11 @@ struct Slot<R> {
     label: Label,
 }
 
-/// Records in the order of their keys. A copy is cheap, and an edit shares all that it doesn't touch.
+/// Records sorted by key. Cheap to clone; an edited copy shares all unchanged records.
 #[derive(Debug, Clone)]
 pub struct Catalogue<R> {
     slots: RedBlackTreeMapSync<RecordKey, Slot<R>>,
-    /// Only this share is compared by digests, so only its edits pay for them.
+    /// Only declared records are compared by digest, so only their edits update bucket digests.
     declared: Arc<RecordSet<R>>,
     journal: Journal,
 }
@@ -55,7 +55,7 @@ impl<R: Content> From<RecordSet<R>> for Catalogue<R> {
 }
 
 impl<R: Content> Catalogue<R> {
-    /// The catalogue that gave these [`records`](Self::records) and [`labels`](Self::labels).
+    /// Rebuilds a catalogue from its [`records`](Self::records) and [`labels`](Self::labels).
     ///
     /// # Errors
     /// The first record that is invalid.
@@ -70,7 +70,7 @@ impl<R: Content> Catalogue<R> {
         Ok(Self { slots, declared: Arc::new(declared), journal: Journal::start() })
     }
 
-    /// The share of the operator, or of a stand-alone broker's files.
+    /// The records owned by the operator, or by a stand-alone broker's files.
     pub fn declared(&self) -> &RecordSet<R> {
         &self.declared
     }
@@ -100,7 +100,7 @@ impl<R: Content> Catalogue<R> {
         self.slots.values().map(|slot| &slot.label)
     }
 
-    /// The records of the kind of `first`, by name, from that key on.
+    /// The records of the same kind as `first`, in name order, starting at that key.
     pub fn of_kind(&self, first: RecordKey) -> impl Iterator<Item = &R> {
         let slots = self.slots.range(first.clone()..);
         let slots = slots.take_while(move |(key, _)| key.kind_name() == first.kind_name());
@@ -113,8 +113,8 @@ impl<R: Content> Catalogue<R> {
         Some(Ownership { key: key.clone(), owner: *owner, origin: origin.to_string() })
     }
 
-    /// Checks that the key is free or belongs to the writer. Objects and files may always take the
-    /// settings, because those have no other name and no command deletes them.
+    /// Checks that the key is unused or owned by the writer. Resources and files may always take
+    /// over the settings record, because its key is fixed and no command deletes it.
     ///
     /// # Errors
     /// It has another owner.
@@ -160,10 +160,10 @@ impl<R: Content> Catalogue<R> {
         Ok(next)
     }
 
-    /// The catalogue after a change of the operator's share.
+    /// Returns the catalogue with a change applied to the operator's records.
     ///
     /// # Errors
-    /// The change names a wrong revision, or [`edited`](Self::edited) refuses it.
+    /// The change specifies a wrong revision, or [`edited`](Self::edited) rejects it.
     pub fn apply(&self, change: &Change<R>) -> Result<Self, ChangeError<R::Invalid>> {
         let Change { from, to, upserts, removals, provenance } = change.clone();
         if from != self.declared.revision() {
@@ -178,15 +178,15 @@ impl<R: Content> Catalogue<R> {
         }
     }
 
-    /// The keys of the records that were added, changed or removed, in order. It scans both
-    /// catalogues only if `earlier` is no recent ancestor.
+    /// The sorted keys of added, changed and removed records. Scans both catalogues only if
+    /// `earlier` is not a recent ancestor.
     pub fn keys_changed_since(&self, earlier: &Self) -> Vec<RecordKey> {
         let touched = self.touched_since(earlier).into_iter();
         touched.filter(|key| self.differs(earlier, key)).cloned().collect()
     }
 
-    /// The edits that lead here from `earlier`, in a safe order; none if nothing differs. Each has one
-    /// record, or at most `bytes_max` bytes of them as JSON.
+    /// The edits that transform `earlier` into this catalogue, in a safe order; empty if equal.
+    /// Each contains a single record, or at most `bytes_max` bytes of JSON.
     pub fn edits_since(&self, earlier: &Self, owner: Owner, bytes_max: usize) -> Vec<Edit<R>> {
         let mut keys = Vec::from_iter(self.touched_since(earlier));
         keys.sort_by_cached_key(|key| key.rank(self.get(key).is_none()));
@@ -220,7 +220,7 @@ impl<R: Content> Catalogue<R> {
         self.entry(key).map(|entry| entry.digest) != other.entry(key).map(|entry| entry.digest)
     }
 
-    /// At least the keys whose record or label differs.
+    /// A superset of the keys whose record or label differs.
     fn touched_since<'a>(&'a self, earlier: &'a Self) -> BTreeSet<&'a RecordKey> {
         if let Some(keys) = self.journal.since(&earlier.journal) {
             return keys;

@@ -1,4 +1,4 @@
-//! A change that leads from one revision of a set to another. Pure data.
+//! An atomic change from one revision of a record set to another. Pure data.
 
 use std::collections::BTreeMap;
 
@@ -9,41 +9,40 @@ use crate::digest::Revision;
 use crate::key::RecordKey;
 use crate::owner::Ownership;
 
-/// Records to put in and to take out, with the revisions before and after. It is applied whole or
-/// not at all.
+/// Upserts and removals with their base and target revisions, applied atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Change<R> {
-    /// The revision it is for.
+    /// The base revision.
     pub from: Revision,
-    /// The revision it leads to.
+    /// The resulting revision.
     pub to: Revision,
     /// Records to add or to replace.
     pub upserts: Vec<R>,
     /// Keys of records to remove.
     pub removals: Vec<RecordKey>,
-    /// The objects behind these records, or behind others that stay as they are. No digest covers it.
+    /// The source resources of changed or unchanged records. Not included in any digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub provenance: BTreeMap<RecordKey, Provenance>,
 }
 
-/// The object behind a record in a [`Change`].
+/// The resource that a record was generated from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Provenance {
-    /// The object, such as `MqttAcl iot/pumps`.
+    /// The resource, such as `MqttAcl iot/pumps`.
     pub origin: String,
     /// Its last editor; empty if none is known.
     pub actor: String,
 }
 
 impl<R> Change<R> {
-    /// Whether it touches no record.
+    /// Whether the change affects no records.
     pub fn is_empty(&self) -> bool {
         self.upserts.is_empty() && self.removals.is_empty()
     }
 
-    /// How many records it touches.
+    /// The number of affected records.
     pub fn len(&self) -> usize {
         self.upserts.len() + self.removals.len()
     }
@@ -52,26 +51,26 @@ impl<R> Change<R> {
 /// Why a change was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError<I> {
-    /// The policy has moved on; compare again and send a new change.
-    #[error("the change leads from revision {from:?}, but the policy is at {current:?}")]
+    /// The base revision is stale. Compare again and send a new change.
+    #[error("the change is based on revision {from:?}, but the policy is at {current:?}")]
     WrongBase {
-        /// Where the policy is.
+        /// The policy's current revision.
         current: Revision,
-        /// Where the change leads from.
+        /// The change's base revision.
         from: Revision,
     },
-    /// The change does not do what it says.
-    #[error("the change leads to revision {reached:?}, not to {to:?} as it says")]
+    /// The change does not produce its target revision.
+    #[error("the change produces revision {reached:?} instead of the expected {to:?}")]
     WrongResult {
-        /// Where it leads.
+        /// The actual resulting revision.
         reached: Revision,
-        /// Where it says that it leads.
+        /// The expected revision.
         to: Revision,
     },
-    /// A record may not enter a policy.
-    #[error("the change holds an invalid record")]
+    /// A record is invalid.
+    #[error("the change contains an invalid record")]
     Invalid {
-        /// What is wrong with it.
+        /// The validation error.
         source: I,
     },
     /// A record has another owner.

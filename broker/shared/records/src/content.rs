@@ -1,4 +1,4 @@
-//! The catalogue's view of a record. Pure.
+//! The trait that records implement to be stored in a catalogue. Pure.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use serde::Serialize;
 use crate::digest::Digest;
 use crate::key::RecordKey;
 
-/// A record of any kind. Every method must give the same result on every broker.
+/// A record of any kind. Every method must be deterministic across brokers.
 pub trait Content: Clone + Serialize {
-    /// The reason why a record is refused.
+    /// The validation error.
     type Invalid;
 
-    /// Validates the record, and gives its normal form with key and digest.
+    /// Validates and normalises the record, and computes its key and digest.
     ///
     /// # Errors
     /// The record is invalid.
     fn into_entry(self) -> Result<Entry<Self>, Self::Invalid>;
 }
 
-/// A valid record in its normal form.
+/// A validated, normalised record.
 #[derive(Debug)]
 pub struct Entry<R> {
     /// Unique in a catalogue.
@@ -36,13 +36,13 @@ pub(crate) fn entries_of<R: Content>(
     records.into_iter().map(|record| record.into_entry().map(Arc::new)).collect()
 }
 
-/// The length of a value as JSON; `usize::MAX` if it has no such form.
+/// The length of a value as JSON; `usize::MAX` if it cannot be serialised.
 pub fn json_bytes(value: &impl Serialize) -> usize {
     let mut counter = Counter(0);
     serde_json::to_writer(&mut counter, value).map_or(usize::MAX, |()| counter.0)
 }
 
-/// Counts what is written to it.
+/// A writer that only counts bytes.
 struct Counter(usize);
 
 impl std::io::Write for Counter {

@@ -1,8 +1,7 @@
-//! What leads from the policy a broker has to the one it should have. Pure.
+//! Computes the changes from a broker's current policy to the desired one. Pure.
 //!
-//! The one who wishes (the operator) reads the digests of all buckets, then the keys of the
-//! buckets that differ, and sends the records that differ. An edit of one record costs one bucket,
-//! whatever the policy's size.
+//! The operator reads all bucket digests, then the keys of the buckets that differ, and sends the
+//! records that differ. Editing one record costs one bucket, regardless of the policy's size.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +14,7 @@ use crate::digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 use crate::key::RecordKey;
 use crate::record_set::RecordSet;
 
-/// A policy's revision and the digests of its buckets, in order. As JSON it is the admin API's
-/// answer to `GET /v1/policy/digests`.
+/// A policy's revision and its bucket digests, in order. The response to `GET /v1/policy/digests`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Digests {
     /// The digest over `buckets`.
@@ -25,11 +23,11 @@ pub struct Digests {
     pub buckets: Vec<Digest>,
 }
 
-/// The keys in one bucket with the digests of their records, without the records: they hold
-/// password hashes. As JSON it is the admin API's answer to `GET /v1/policy/buckets/{n}`.
+/// The keys and record digests in one bucket. The records are omitted because they contain password
+/// hashes. The response to `GET /v1/policy/buckets/{n}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BucketKeys {
-    /// Which bucket.
+    /// The bucket index.
     #[serde(rename = "number")]
     pub index: BucketIndex,
     /// Digests by key.
@@ -42,43 +40,45 @@ impl BucketKeys {
     }
 }
 
-/// Why no change could be made.
+/// Why a diff could not be computed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DiffError {
-    /// Not 256 digests, or a revision that is not the digest over them.
-    #[error("the bucket digests do not belong to revision {revision:?}; read them again")]
+    /// There are not 256 digests, or they do not hash to the revision.
+    #[error("the bucket digests do not match revision {revision:?}; read them again")]
     InconsistentDigests {
-        /// The revision they came with.
+        /// The reported revision.
         revision: Revision,
     },
     /// A bucket differs, but its keys were not given.
     #[error("the keys of bucket {index} are missing; read them")]
     MissingBucket {
-        /// Which bucket.
+        /// The bucket index.
         index: BucketIndex,
     },
-    /// A bucket's keys are of another revision than the digests.
-    #[error("the keys of bucket {index} do not belong to revision {revision:?}; start again")]
+    /// A bucket's keys and the digests are from different revisions.
+    #[error(
+        "the keys of bucket {index} do not match revision {revision:?}; restart the comparison"
+    )]
     StaleBucket {
-        /// Which bucket.
+        /// The bucket index.
         index: BucketIndex,
-        /// The revision the digests are of.
+        /// The revision of the digests.
         revision: Revision,
     },
 }
 
-/// One step of a change.
+/// One upsert or removal.
 enum Operation<'a, R> {
     Upsert { key: RecordKey, digest: Digest, record: &'a R },
     Remove { key: RecordKey },
 }
 
-/// Encoded bytes in one change, unless a single record is longer: half of what brokers take as one
-/// command, so that no allowance for what stands around the records is needed.
+/// Maximum encoded size of a change, unless a single record is larger. Half the brokers' command
+/// size limit, so framing overhead can be ignored.
 pub const CHANGE_BYTES_MAX: usize = 2 << 20;
 
 impl<R: Content> Operation<'_, R> {
-    /// How long it is in a change.
+    /// The operation's encoded size.
     fn json_bytes(&self) -> usize {
         match self {
             Self::Upsert { record, .. } => json_bytes(record),
@@ -95,10 +95,10 @@ impl<R: Content> Operation<'_, R> {
 }
 
 impl<R: Content> RecordSet<R> {
-    /// The buckets whose keys are needed to make a change, given the other's digests.
+    /// The buckets that differ from `theirs`, whose keys are needed for a diff.
     ///
     /// # Errors
-    /// The digests do not belong to their revision.
+    /// The digests do not match their revision.
     pub fn differing_buckets(&self, theirs: &Digests) -> Result<Vec<BucketIndex>, DiffError> {
         check_digests(theirs)?;
         let ours = self.digests();
@@ -109,13 +109,12 @@ impl<R: Content> RecordSet<R> {
         Ok((0..=BucketIndex::MAX).filter(differs).collect())
     }
 
-    /// What makes the other's policy equal to this one, in changes of at most `records_max` records
-    /// and [`CHANGE_BYTES_MAX`] bytes each (but at least one record), every one leading from the
-    /// revision of the one before; none if it is.
-    /// Clients are removed first and added last.
+    /// Returns the chain of changes that makes the remote policy equal to this one; empty if it
+    /// already is. Each has at most `records_max` records and [`CHANGE_BYTES_MAX`] bytes, but at
+    /// least one record. Clients are removed first and added last.
     ///
     /// # Errors
-    /// The digests or the keys do not fit together.
+    /// The digests or keys are inconsistent.
     pub fn changes_for(
         &self,
         theirs: &Digests,
@@ -156,7 +155,7 @@ impl<R: Content> RecordSet<R> {
     }
 }
 
-/// How many of the operations, of which there are some, go into one change.
+/// How many of `operations`, which must not be empty, fit in one change.
 fn chunk_length<R: Content>(operations: &[Operation<'_, R>], records_max: usize) -> usize {
     let mut bytes = 0_usize;
     let fits = operations.iter().take(records_max).take_while(|operation| {
@@ -166,7 +165,7 @@ fn chunk_length<R: Content>(operations: &[Operation<'_, R>], records_max: usize)
     fits.count().max(1)
 }
 
-/// The other's policy while changes are applied to it, as digests.
+/// Tracks the remote policy's digests as changes are applied.
 struct Progress {
     digests: Vec<Digest>,
     buckets: BTreeMap<BucketIndex, BTreeMap<RecordKey, Digest>>,
@@ -219,7 +218,7 @@ fn checked_bucket<'a>(
     let bucket =
         keys.iter().find(|k| k.index == index).ok_or(DiffError::MissingBucket { index })?;
     let is_whole = bucket.digest() == theirs.buckets[usize::from(index)];
-    // A key in a bucket that is not its own would be looked for elsewhere when it is removed.
+    // A key in the wrong bucket could not be found for removal.
     if is_whole && bucket.records.keys().all(|key| bucket_of(key) == index) {
         Ok(bucket)
     } else {

@@ -10,27 +10,27 @@ use sha2::{Digest as _, Sha256};
 
 use crate::key::RecordKey;
 
-/// How many buckets a set has.
+/// The number of buckets in a record set.
 pub const BUCKET_COUNT: usize = 256;
 
-/// The number of a bucket: the first byte of SHA-256 over a record's key.
+/// A bucket index: the first byte of the SHA-256 of a record's key.
 pub type BucketIndex = u8;
 
-/// The bucket in which a record with this key lies.
+/// The bucket for a record key.
 pub fn bucket_of(key: &RecordKey) -> BucketIndex {
     Sha256::digest(key.as_str())[0]
 }
 
-/// A SHA-256 digest; hexadecimal in texts.
+/// A SHA-256 digest, written in hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, schemars::JsonSchema)]
 #[schemars(with = "String")]
 pub struct Digest([u8; 32]);
 
-/// A text that is no digest.
+/// The error for a malformed digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("digest {text:?} is not 64 hexadecimal digits")]
 pub struct InvalidDigest {
-    /// What was read.
+    /// The input.
     pub text: String,
 }
 
@@ -40,7 +40,7 @@ impl Digest {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// The digest itself.
+    /// The raw bytes.
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -109,10 +109,10 @@ impl<'de> Deserialize<'de> for Digest {
     }
 }
 
-/// How many digits of a revision people are shown.
+/// The number of digits in an abbreviated revision.
 pub const REVISION_DIGITS_SHOWN: usize = 12;
 
-/// The name of a set's content: the digest over all bucket digests.
+/// Identifies a record set's content: the digest of all bucket digests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct Revision(Digest);
@@ -127,14 +127,14 @@ impl Revision {
         Self(Digest(hasher.finalize().into()))
     }
 
-    /// The first [`REVISION_DIGITS_SHOWN`] digits, for people.
+    /// The first [`REVISION_DIGITS_SHOWN`] digits, for display.
     pub fn short(&self) -> String {
         let mut text = self.0.to_string();
         text.truncate(REVISION_DIGITS_SHOWN);
         text
     }
 
-    /// The digest it is.
+    /// The underlying digest.
     pub const fn digest(&self) -> &Digest {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! A change of one owner's records. Pure data.
+//! An atomic edit of one owner's records. Pure data.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize};
 use crate::key::RecordKey;
 use crate::owner::{Owner, Ownership};
 
-/// Records to put in and to take out. A catalogue takes all of it or nothing.
+/// Upserts and removals that a catalogue applies atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit<R> {
-    /// The writer.
+    /// The owner that makes the edit.
     pub owner: Owner,
-    /// Records to add or to replace. Of several with one key the last stays.
+    /// Records to add or replace. For duplicate keys, the last record wins.
     pub upserts: Vec<R>,
-    /// Records to remove after that. They need not exist.
+    /// Records to remove after the upserts. They need not exist.
     pub removals: Vec<RecordKey>,
-    /// New origins of any of the writer's records. The others keep theirs.
+    /// Origin updates for any of the owner's records. Other origins are unchanged.
     pub origins: BTreeMap<RecordKey, String>,
 }
 
@@ -26,27 +26,27 @@ impl<R> Edit<R> {
         Self { owner, upserts: Vec::new(), removals: Vec::new(), origins: BTreeMap::new() }
     }
 
-    /// Also adds or replaces this record.
+    /// Adds an upsert.
     #[must_use]
     pub fn put(mut self, record: R) -> Self {
         self.upserts.push(record);
         self
     }
 
-    /// Also removes this record.
+    /// Adds a removal.
     #[must_use]
     pub fn remove(mut self, key: RecordKey) -> Self {
         self.removals.push(key);
         self
     }
 
-    /// Whether it names no record.
+    /// Whether the edit affects no records.
     pub fn is_empty(&self) -> bool {
         self.upserts.is_empty() && self.removals.is_empty() && self.origins.is_empty()
     }
 }
 
-/// The reason why an edit is refused.
+/// Why an edit was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditError<I> {
     /// A record has another owner.

@@ -1,4 +1,4 @@
-//! The keys of a catalogue's latest edits, so that two versions are compared without a scan. Pure.
+//! A journal of recently edited keys, for comparing catalogue versions without a full scan. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,19 +7,19 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::key::RecordKey;
 
-/// Most keys that are remembered. The oldest edit leaves.
+/// Maximum keys in the journal. The oldest edit is evicted.
 const KEYS_MAX: usize = 8_192;
 
 /// Local to a process, and cheap to copy.
 #[derive(Debug, Clone)]
 pub(crate) struct Journal {
-    /// Two branches use the same numbers, so an edit is recognised by its address.
+    /// Diverging catalogues reuse sequence numbers, so edits are compared by pointer.
     edits: RedBlackTreeMapSync<u64, Arc<Vec<RecordKey>>>,
     keys: usize,
 }
 
 impl Journal {
-    /// The journal of a catalogue that derives from no other.
+    /// The journal of a catalogue without an ancestor.
     pub(crate) fn start() -> Self {
         Self { edits: RedBlackTreeMapSync::new_sync().insert(0, Arc::new(Vec::new())), keys: 0 }
     }
@@ -43,7 +43,7 @@ impl Journal {
         }
     }
 
-    /// The keys that were touched since; `None` if `earlier` is no recent ancestor.
+    /// The keys edited since `earlier`; `None` if that is not a recent ancestor.
     pub(crate) fn since(&self, earlier: &Self) -> Option<BTreeSet<&RecordKey>> {
         let (number, last) = earlier.edits.last()?;
         self.edits.get(number).filter(|own| Arc::ptr_eq(own, last))?;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::kind::Kind;
 
-/// What a record is, and thereby what its key begins with.
+/// A record's kind, which determines its key prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordKind {
     /// `client/<username>`
@@ -23,10 +23,10 @@ pub enum RecordKind {
     Other,
 }
 
-/// Longest name of a kind.
+/// Maximum length of a kind name.
 pub(crate) const KIND_BYTES_MAX: usize = 63;
 
-/// The kind of the records that hold content for other records, such as the pieces of a module.
+/// The kind of record that stores content for other records, such as module chunks.
 pub const CONTENT_KIND: &str = "code";
 
 const CLIENT: &str = "client";
@@ -39,15 +39,15 @@ const SETTINGS: &str = "settings";
 #[schemars(with = "String")]
 pub struct RecordKey(Arc<str>);
 
-/// A text that is no record key.
+/// The error for a malformed record key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("record key {text:?} is neither settings nor KIND/NAME, such as client/pump-17")]
 pub struct InvalidKey {
-    /// What was read.
+    /// The input.
     pub text: String,
 }
 
-/// Whether the text can stand before a name in a key.
+/// Whether the text is a valid kind name.
 pub(crate) fn is_kind(text: &str) -> bool {
     let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     (1..=KIND_BYTES_MAX).contains(&text.len()) && text != SETTINGS && text.bytes().all(is_plain)
@@ -83,7 +83,7 @@ impl RecordKey {
         Self(SETTINGS.into())
     }
 
-    /// What the record is.
+    /// The record's kind.
     pub fn kind(&self) -> RecordKind {
         match self.kind_name() {
             CLIENT => RecordKind::Client,
@@ -99,8 +99,8 @@ impl RecordKey {
         self.0.split_once('/').map_or(&self.0, |(kind, _)| kind)
     }
 
-    /// The order of a change that takes several steps. Revocations go first. Rules come before the
-    /// clients that have them, and leave after them. So does content, for the records that name it.
+    /// The sort rank within a multi-step change. Revocations come first. Roles and content are
+    /// added before the records that reference them, and removed after them.
     pub(crate) fn rank(&self, is_removal: bool) -> u8 {
         match (self.kind(), is_removal) {
             (_, false) if self.kind_name() == CONTENT_KIND => 3,

@@ -1,4 +1,4 @@
-//! Kinds of records that a broker stores without knowing them. Pure.
+//! Extensible record kinds, which brokers store as opaque JSON. Pure.
 
 use std::fmt;
 
@@ -8,50 +8,53 @@ use serde::{Deserialize, Serialize};
 
 use crate::key::{KIND_BYTES_MAX, RecordKey, RecordKind, is_kind};
 
-/// Longest name of a record.
+/// Maximum length of a record name.
 const NAME_BYTES_MAX: usize = 1_024;
-/// Longest body of a record.
+/// Maximum length of a record body.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// A kind of record. It needs no registration, log command, snapshot section or feature level.
+/// A kind of record. It needs no registration, Raft command, snapshot section or feature level.
 ///
-/// Equal values must give equal JSON, so use ordered maps. A field that is added later needs a default.
+/// Equal values must serialise to equal JSON, so use ordered maps. Fields added later need
+/// defaults.
 pub trait Kind: Serialize + DeserializeOwned {
-    /// The first part of the keys: lower-case letters, digits and hyphens. It never changes.
+    /// The key prefix: lower-case letters, digits and hyphens. It must never change.
     const KIND: &'static str;
 
     /// The record's name, which is unique within the kind.
     fn name(&self) -> &str;
 
-    /// Writers and readers call this. The log doesn't, so versions may differ in it.
+    /// Called on write and read, but not when applying the Raft log, so it may vary by version.
     ///
     /// # Errors
-    /// A sentence that says what to change.
+    /// A message that describes the fix.
     fn validate(&self) -> Result<(), String>;
 }
 
-/// A record of a [`Kind`], as brokers store it.
+/// A record that brokers store as opaque JSON.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Opaque {
-    /// [`Kind::KIND`].
+    /// The record's kind.
     pub kind: String,
-    /// [`Kind::name`]: up to 1,024 bytes without control characters.
+    /// The record's name: up to 1,024 bytes without control characters.
     pub name: String,
     /// Up to 1 MiB of JSON. It is kept as text, so all versions compute the same digest.
     pub body: String,
 }
 
-/// The reason why a record of a [`Kind`] is refused.
+/// Why a record of a [`Kind`] is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidOpaque {
     /// The kind is malformed or reserved.
     #[error(
-        "a kind has 1 to {KIND_BYTES_MAX} lower-case letters, digits or hyphens, and is not client, \
-         group, role or settings"
+        "a kind must have 1 to {KIND_BYTES_MAX} lower-case letters, digits or hyphens, and must \
+         not be client, group, role or settings"
     )]
     Kind,
     /// The name is malformed.
-    #[error("a name of kind {kind} has 1 to {NAME_BYTES_MAX} bytes and no control character")]
+    #[error(
+        "a name of kind {kind} must have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+    )]
     Name {
         /// The record's kind.
         kind: String,
@@ -61,7 +64,7 @@ pub enum InvalidOpaque {
     Body {
         /// The record.
         key: RecordKey,
-        /// The fault.
+        /// The validation error.
         reason: String,
     },
 }
@@ -93,7 +96,7 @@ impl Opaque {
         RecordKey::new(&self.kind, &self.name)
     }
 
-    /// The checks that need no knowledge of the kind. They may change only with a feature level.
+    /// Runs the kind-independent checks, which may change only with a feature level.
     ///
     /// # Errors
     /// The kind, the name or the body is malformed.
@@ -119,7 +122,7 @@ impl Opaque {
 
 impl fmt::Debug for Opaque {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The body may hold a secret.
+        // The body may contain a secret.
         write!(f, "Opaque({}, {} bytes)", self.key(), self.body.len())
     }
 }

@@ -1,10 +1,11 @@
-//! The catalogue that brokers replicate: records with owners, their changes, and the audit trail.
+//! The replicated record catalogue: records, ownership, changes and the audit trail.
 //!
-//! A [`Catalogue`] holds the records of all [`Owner`]s, and an [`Edit`] changes those of one. The
-//! operator's share is also a [`RecordSet`], which two parties compare by digests and equalise by
-//! [`Change`]s. A new kind of record implements [`Kind`] and travels as an [`Opaque`].
+//! A [`Catalogue`] contains the records of all [`Owner`]s, and an [`Edit`] changes one owner's
+//! records. The operator's records also form a [`RecordSet`], which is compared by digests and
+//! synchronised with [`Change`]s. A new record kind implements [`Kind`] and is stored as an
+//! [`Opaque`].
 //!
-//! This crate doesn't know what a record means: see [`Content`]. It is pure: no sockets, no clock, no
+//! This crate does not interpret records: see [`Content`]. It is pure: no sockets, no clock, no
 //! randomness.
 
 mod actor;

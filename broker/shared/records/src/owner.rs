@@ -1,4 +1,4 @@
-//! The owners of records. Pure data.
+//! Record ownership: which component may change a record. Pure data.
 
 use std::fmt;
 
@@ -7,27 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::key::RecordKey;
 
-/// The writer that created a record. No other one may change or remove it.
+/// The component that created a record. Only the owner may change or remove it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Owner {
-    /// The operator, from objects such as `MqttUser`.
+    /// The operator, from resources such as `MqttUser`.
     Operator,
     /// `$CONTROL/dynamic-security/v1` in a cluster.
     Dynsec,
     /// The files of a stand-alone broker.
     File,
-    /// People and programs that use the admin API.
+    /// The console and other admin API clients.
     Console,
 }
 
 impl Owner {
-    /// Whether the records are copies of objects or files. A broker has only one such owner.
+    /// Whether the records mirror resources or files. A broker has only one such owner.
     pub const fn declares(self) -> bool {
         matches!(self, Self::Operator | Self::File)
     }
 
-    /// Operator and files count as one: data from below feature level 4 doesn't tell them apart.
+    /// Operator and files are equivalent, as data from below feature level 4 does not distinguish
+    /// them.
     pub(crate) fn may_change(self, records_of: Self) -> bool {
         self == records_of || self.declares() && records_of.declares()
     }
@@ -44,14 +45,14 @@ impl fmt::Display for Owner {
     }
 }
 
-/// The owner and origin of a record. As an error it tells another writer where to edit.
+/// A record's owner and origin. As an error, it indicates where to edit the record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error, JsonSchema)]
 pub struct Ownership {
     /// The record.
     pub key: RecordKey,
     /// Its owner.
     pub owner: Owner,
-    /// Its object or file, such as `MqttAcl iot/pumps`; empty if none is known.
+    /// The defining resource or file, such as `MqttAcl iot/pumps`; empty if unknown.
     pub origin: String,
 }
 

@@ -1,4 +1,4 @@
-//! Records in 256 buckets, cheap to copy and to change. Pure.
+//! A copy-on-write record set, hashed into 256 buckets. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl<R> Default for RecordSet<R> {
 }
 
 impl<R: Content> RecordSet<R> {
-    /// The set of these records; of several with one key the last stays.
+    /// Builds a set from records. For duplicate keys, the last record wins.
     ///
     /// # Errors
     /// The first record that is invalid.
@@ -55,13 +55,13 @@ impl<R: Content> RecordSet<R> {
         Self::default().derive(records, [])
     }
 
-    /// The set with these records put in or replaced, and those with these keys taken out.
-    /// Removing what is not there changes nothing.
+    /// Returns the set with these upserts and removals applied. Removing a missing key has no
+    /// effect.
     ///
-    /// Cost: the touched buckets' entries are copied and hashed again, as references.
+    /// Cost: each affected bucket's entry references are copied, and the bucket is rehashed.
     ///
     /// # Errors
-    /// The first record that is invalid.
+    /// The first invalid record.
     pub fn derive(
         &self,
         upserts: impl IntoIterator<Item = R>,
@@ -70,7 +70,7 @@ impl<R: Content> RecordSet<R> {
         Ok(self.with(entries_of(upserts)?, removals))
     }
 
-    /// The set with the records of `other` put in or replaced. They are shared, and not hashed again.
+    /// Returns the set with the records of `other` upserted. They are shared, not rehashed.
     #[must_use]
     pub fn joined(&self, other: &Self) -> Self {
         self.with(other.all_entries().cloned(), [])
@@ -106,11 +106,11 @@ impl<R: Content> RecordSet<R> {
         derived
     }
 
-    /// The set that a change leads to.
+    /// Returns the set with a change applied.
     ///
     /// # Errors
-    /// The change leads from another revision, holds an invalid record, or does not lead to the
-    /// revision it names.
+    /// The change has the wrong base revision, contains an invalid record, or does not produce its
+    /// target revision.
     pub fn apply(&self, change: &Change<R>) -> Result<Self, ChangeError<R::Invalid>> {
         if change.from != self.revision {
             return Err(ChangeError::WrongBase { current: self.revision, from: change.from });
@@ -124,7 +124,7 @@ impl<R: Content> RecordSet<R> {
         Ok(derived)
     }
 
-    /// The change that puts these records in and takes those out.
+    /// Builds a change from these upserts and removals.
     ///
     /// # Errors
     /// The first record that is invalid.
@@ -143,7 +143,7 @@ impl<R: Content> RecordSet<R> {
         })
     }
 
-    /// The name of the set's content.
+    /// The digest of the set's content.
     pub const fn revision(&self) -> Revision {
         self.revision
     }
@@ -159,12 +159,12 @@ impl<R: Content> RecordSet<R> {
         self.buckets.iter().flat_map(|bucket| bucket.entries.iter().map(|entry| &entry.record))
     }
 
-    /// How many records there are.
+    /// The number of records.
     pub fn len(&self) -> usize {
         self.buckets.iter().map(|bucket| bucket.entries.len()).sum()
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.buckets.iter().all(|bucket| bucket.entries.is_empty())
     }
@@ -212,7 +212,7 @@ impl<R: Content> RecordSet<R> {
 }
 
 impl<R> PartialEq for RecordSet<R> {
-    /// Equal revisions are equal contents.
+    /// Equal revisions imply equal contents.
     fn eq(&self, other: &Self) -> bool {
         self.revision == other.revision
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Stands for text that is withheld.
+/// The placeholder for redacted text.
 pub const REDACTED: &str = "[redacted]";
 
 /// A message that may quote a payload or a secret, together with a form that quotes neither.
@@ -18,7 +18,7 @@ pub struct Sensitive {
 }
 
 impl Sensitive {
-    /// `redacted` says as much of `full` as everybody may know.
+    /// `redacted` is the version of `full` that is safe to disclose.
     pub fn new(redacted: impl Into<String>, full: impl AsRef<str>) -> Self {
         let mut forms = redacted.into();
         let redacted_bytes = forms.len();
@@ -28,7 +28,7 @@ impl Sensitive {
         Self { forms: forms.into(), redacted_bytes }
     }
 
-    /// Text of which no part is known to be harmless.
+    /// Text that is redacted entirely.
     pub fn opaque(full: impl AsRef<str>) -> Self {
         Self::new(REDACTED, full)
     }
@@ -38,7 +38,7 @@ impl Sensitive {
         &self.forms[..self.redacted_bytes]
     }
 
-    /// The full text. It is only for those who have sent the data, or may read it.
+    /// The full text, only for the data's sender or users authorised to read it.
     pub fn reveal(&self) -> &str {
         if self.is_redacted() { &self.forms[self.redacted_bytes..] } else { &self.forms }
     }
@@ -53,7 +53,7 @@ impl Sensitive {
         self.forms.is_empty()
     }
 
-    /// Changes both forms alike.
+    /// Applies `change` to both forms.
     #[must_use]
     pub fn map(&self, change: impl Fn(&str) -> String) -> Self {
         match self.is_redacted() {
@@ -105,7 +105,7 @@ pub fn known_phrase(message: &str, phrases: &[&str]) -> Option<String> {
     })
 }
 
-/// A message of serde or the YAML parser, without the value that it quotes. Keys stay.
+/// Removes the quoted value from a serde or YAML parser message. Keys are preserved.
 pub fn parser_message(message: &str) -> String {
     const QUOTES: [char; 2] = ['"', '`'];
     const OF_VALUES: [&str; 5] =

@@ -1,4 +1,4 @@
-//! One revoked certificate. Pure.
+//! Revocation list entries. Pure.
 
 use std::fmt;
 
@@ -9,10 +9,10 @@ use crate::id::{CertificateId, IssuerId};
 use crate::key::KeyId;
 use crate::serial::Serial;
 
-/// How long an entry outlives its certificate, because clocks differ.
+/// How long an entry is kept after its certificate expires, to allow for clock skew.
 pub const EXPIRY_GRACE_SECONDS: i64 = 86_400;
 
-/// Why a certificate is revoked. Source: RFC 5280 section 5.3.1.
+/// The revocation reason. Source: RFC 5280 section 5.3.1.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "RevocationReason")]
@@ -20,22 +20,22 @@ pub enum Reason {
     /// No reason is given.
     #[default]
     Unspecified,
-    /// Somebody else may have its key.
+    /// The private key may be compromised.
     KeyCompromise,
-    /// Its holder belongs elsewhere now.
+    /// The subject's affiliation has changed.
     AffiliationChanged,
-    /// Another certificate replaces it.
+    /// The certificate has been replaced.
     Superseded,
-    /// Its holder is out of service.
+    /// The subject is no longer in service.
     CessationOfOperation,
-    /// It may become valid again.
+    /// The certificate is temporarily suspended.
     CertificateHold,
-    /// Its holder has lost the right to it.
+    /// The subject's privileges have been withdrawn.
     PrivilegeWithdrawn,
 }
 
 impl Reason {
-    /// The reasons that hold for good.
+    /// The permanent reasons.
     pub const FINAL: [Self; 6] = [
         Self::Unspecified,
         Self::KeyCompromise,
@@ -72,18 +72,18 @@ impl Reason {
     }
 }
 
-/// Why a certificate gives no entry.
+/// The reason why a certificate cannot be revoked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotRevocable {
-    /// It is damaged, or something else.
-    #[error("it is no X.509 certificate in PEM or DER")]
+    /// The input is not a valid certificate.
+    #[error("it is not an X.509 certificate in PEM or DER format")]
     Unreadable,
-    /// It is a CA's.
-    #[error("it is the certificate of a CA, not of a client")]
+    /// It is a CA certificate.
+    #[error("it is a CA certificate, not a client certificate")]
     Authority,
 }
 
-/// An entry of the list. It names no user, so it is no personal data.
+/// A revocation list entry. It contains no username, so it is not personal data.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Revocation {
@@ -92,19 +92,19 @@ pub struct Revocation {
     /// Its issuer; `None` for every issuer, which needs a [unique](Serial::is_unique) serial number.
     #[serde(default)]
     pub issuer: Option<IssuerId>,
-    /// Why.
+    /// The revocation reason.
     #[serde(default)]
     pub reason: Reason,
-    /// When, in Unix seconds. The broker sets it. Declared entries have none.
+    /// The revocation time in Unix seconds, set by the broker. Absent for declared entries.
     #[serde(default)]
     pub revoked_at: Option<i64>,
-    /// The end of the certificate's validity, in Unix seconds. Without it the entry stays for ever.
+    /// The certificate's expiry in Unix seconds. If absent, the entry is never removed.
     #[serde(default)]
     pub expires_at: Option<i64>,
 }
 
 impl Revocation {
-    /// An entry for this serial number of every issuer.
+    /// An entry for this serial number from any issuer.
     pub const fn of_serial(serial: Serial, reason: Reason) -> Self {
         Self { serial, issuer: None, reason, revoked_at: None, expires_at: None }
     }
@@ -132,44 +132,44 @@ impl Revocation {
         self.issuer == Some(IssuerId::OF_KEYS)
     }
 
-    /// The entry that revokes this certificate's `key` with it. A certificate that is superseded or on
-    /// hold leaves its key alone.
+    /// The entry that also revokes this certificate's `key`; `None` if the certificate is
+    /// superseded or on hold.
     pub fn with_key(&self, key: KeyId) -> Option<Self> {
         let is_spared = matches!(self.reason, Reason::Superseded | Reason::CertificateHold);
         (!is_spared).then(|| key.entry(self.reason))
     }
 
-    /// The same, for a key that the serial number [names](KeyId::serial).
+    /// The entry for the key [embedded](KeyId::serial) in the serial number.
     pub(crate) fn with_named_key(&self) -> Option<Self> {
         self.with_key(KeyId::in_serial(&self.serial)?)
     }
 
-    /// What a broker looks for.
+    /// The ID that brokers look up.
     pub fn id(&self) -> CertificateId {
         CertificateId::new(self.issuer, self.serial.as_bytes())
     }
 
-    /// Checks that the entry names one certificate only.
+    /// Checks that the entry identifies exactly one certificate.
     ///
     /// # Errors
-    /// A sentence that says what to change.
+    /// A message with the remedy.
     pub fn check(&self) -> Result<(), String> {
         if self.issuer.is_some() || self.serial.is_unique() {
             return Ok(());
         }
         Err(format!(
-            "the serial number {} is so short that several CAs may have issued it: revoke the \
-             certificate by its file",
+            "the serial number {} is too short to be unique across CAs: revoke the certificate by \
+             its file",
             self.serial
         ))
     }
 
-    /// Whether the entry may leave the list at this Unix second.
+    /// Whether the entry can be removed at this Unix time.
     pub fn has_lapsed(&self, now: i64) -> bool {
         self.expires_at.is_some_and(|end| end.saturating_add(EXPIRY_GRACE_SECONDS) < now)
     }
 
-    /// The order of a shard.
+    /// The sort key within a shard.
     pub(crate) const fn key(&self) -> (&Serial, Option<IssuerId>) {
         (&self.serial, self.issuer)
     }

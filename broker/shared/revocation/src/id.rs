@@ -1,4 +1,4 @@
-//! What tells one certificate from all others: its issuer's name and its serial number. Pure.
+//! Certificate IDs, derived from the issuer name and serial number. Pure.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,7 +19,7 @@ use crate::shard::SHARD_COUNT;
 pub struct IssuerId(u64);
 
 impl IssuerId {
-    /// Stands for every issuer in a [`CertificateId`].
+    /// Matches any issuer in a [`CertificateId`].
     const ANY: Self = Self(0);
     /// Marks the entries that are keys.
     pub(crate) const OF_KEYS: Self = Self(u64::MAX);
@@ -42,7 +42,7 @@ impl FromStr for IssuerId {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let number = u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
         let issuer = number.map(Self).filter(|issuer| *issuer != Self::ANY);
-        issuer.ok_or("an issuer is the first 16 hexadecimal digits of the SHA-256 of its name")
+        issuer.ok_or("an issuer must be the first 16 hexadecimal digits of the SHA-256 of its name")
     }
 }
 
@@ -68,21 +68,21 @@ pub struct CertificateId {
 }
 
 impl CertificateId {
-    /// The certificate with this big-endian serial number. Leading zeros don't matter. Without an
-    /// issuer, it stands for that number of every issuer.
+    /// The ID for a big-endian serial number, ignoring leading zeros. Without an issuer, it matches
+    /// that number from any issuer.
     pub fn new(issuer: Option<IssuerId>, serial: &[u8]) -> Self {
         Self { serial: digest(significant(serial)), issuer: issuer.unwrap_or(IssuerId::ANY) }
     }
 
-    /// The identity of a certificate in DER; `None` if it is no certificate. Only the first fields are
-    /// read, because a broker does this for each of its connections when the list changes.
+    /// The ID of a DER certificate; `None` if it is malformed. Parses only the first fields,
+    /// because a broker calls this for every connection when the list changes.
     pub fn of(certificate: &[u8]) -> Option<Self> {
         // Source: RFC 5280 section 4.1.
         let (_, whole) = Any::from_der(certificate).ok()?;
         let (_, signed) = Any::from_der(whole.data).ok()?;
         let (mut rest, mut serial) = Any::from_der(signed.data).ok()?;
         if serial.class() == Class::ContextSpecific {
-            // That was the version.
+            // Skip the version field.
             (rest, serial) = Any::from_der(rest).ok()?;
         }
         let (from_issuer, _algorithm) = Any::from_der(rest).ok()?;
@@ -91,18 +91,18 @@ impl CertificateId {
         Some(Self::new(Some(IssuerId::of_name(name)), serial.data))
     }
 
-    /// The same serial number, of every issuer.
+    /// The same serial number from any issuer.
     #[must_use]
     pub const fn of_any_issuer(self) -> Self {
         Self { serial: self.serial, issuer: IssuerId::ANY }
     }
 
-    /// Whether it stands for a key, and for no certificate.
+    /// Whether it identifies a key rather than a certificate.
     pub fn is_key(&self) -> bool {
         self.issuer == IssuerId::OF_KEYS
     }
 
-    /// The number of the shard that lists it. The issuer has no part in that.
+    /// The number of its shard, which does not depend on the issuer.
     pub fn shard(&self) -> usize {
         usize::from(u16::from_be_bytes([self.serial[0], self.serial[1]])) % SHARD_COUNT
     }

@@ -1,12 +1,12 @@
 //! The list of revoked client certificates.
 //!
-//! The brokers' records hold it, so it is replicated, audited and backed up like the users. The admin
-//! API adds a [`Revocation`] to one of 1,024 [`Shard`]s. One more shard, [`DECLARED`], is the
-//! operator's copy of `spec.tls.revocation`. A reader keeps a [`List`] and fetches only the shards that
-//! have changed. The list also holds revoked keys ([`KeyId`]). A used enrolment token is a record of
-//! its own ([`SpentToken`]).
+//! It is stored in the brokers' records, so it is replicated, audited and backed up like users. The
+//! admin API adds a [`Revocation`] to one of 1,024 [`Shard`]s. An extra shard, [`DECLARED`], is the
+//! operator's copy of `spec.tls.revocation`. A reader caches a [`List`] and fetches only changed
+//! shards. The list also contains revoked keys ([`KeyId`]). A used enrolment token is a separate
+//! record ([`SpentToken`]).
 //!
-//! Broker and operator share this crate. It is pure: no sockets, no clock, no randomness.
+//! Shared by the broker and the operator. It is pure: no sockets, clock or randomness.
 
 mod entry;
 mod id;

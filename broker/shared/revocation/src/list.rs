@@ -1,4 +1,4 @@
-//! A reader's copy of the list, and how it catches up. Pure.
+//! A cached copy of the revocation list, with incremental synchronisation. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,38 +13,38 @@ use crate::key::KeyId;
 use crate::serial::Serial;
 use crate::shard::{DECLARED, SHARD_COUNT, Shard};
 
-/// An answer ends with the shard that brings it to this many entries: about 1 MB.
+/// A response ends after the shard that reaches this many entries: about 1 MB.
 const ANSWER_ENTRIES: usize = 10_000;
 
 /// Body of `POST /v1/revocations/list`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListQuery {
-    /// The marks of the shards that the reader has, by name.
+    /// The fingerprints of the caller's cached shards, by name.
     #[serde(default)]
     pub known: BTreeMap<String, u64>,
 }
 
-/// Answer to a [`ListQuery`].
+/// Response to a [`ListQuery`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ListChanges {
-    /// The shards that differ, each behind its mark.
+    /// The changed shards, each preceded by its fingerprint.
     pub shards: Vec<(u64, Shard)>,
     /// The known shards that no longer exist.
     pub gone: Vec<String>,
-    /// Whether more may differ, so that the reader must ask again.
+    /// Whether more shards may have changed, requiring another request.
     pub has_more: bool,
 }
 
-/// A number that changes with the shard's content; `None` if there is no such shard. The marks of all
-/// shards, joined by exclusive or, are the mark of the list.
+/// The fingerprint of a shard's content; `None` if the shard does not exist. The list's fingerprint
+/// is the XOR of all shard fingerprints.
 pub fn mark_of(policy: &Policy, name: &str) -> Option<u64> {
     let entry = policy.records().entry(&RecordKey::of::<Shard>(name))?;
     entry.digest.as_bytes().first_chunk().copied().map(u64::from_be_bytes)
 }
 
 impl ListQuery {
-    /// What the reader lacks of the list in these records.
+    /// Returns the changes that the caller is missing.
     pub fn answer(&self, policy: &Policy) -> ListChanges {
         let (mut changes, mut entries) = (ListChanges::default(), 0);
         for name in (0..=SHARD_COUNT).map(Shard::name_of) {
@@ -74,12 +74,12 @@ impl ListQuery {
 pub struct List(BTreeMap<String, (u64, Arc<Shard>)>);
 
 impl List {
-    /// The question that brings this copy up to date.
+    /// The query that updates this copy.
     pub fn query(&self) -> ListQuery {
         ListQuery { known: self.0.iter().map(|(name, (mark, _))| (name.clone(), *mark)).collect() }
     }
 
-    /// Takes the answer. Returns whether the copy is complete.
+    /// Applies a response. Returns whether the copy is complete.
     pub fn apply(&mut self, changes: ListChanges) -> bool {
         for name in &changes.gone {
             self.0.remove(name);
@@ -90,7 +90,7 @@ impl List {
         !changes.has_more
     }
 
-    /// What a broker with the same list reports in its status; 0 for an empty list.
+    /// The list's fingerprint, as reported in a broker's status; 0 for an empty list.
     pub fn mark(&self) -> u64 {
         self.0.values().fold(0, |all, (mark, _)| all ^ mark)
     }
@@ -136,7 +136,7 @@ impl List {
         self.covers(&key.entry(Reason::Unspecified))
     }
 
-    /// A copy that also covers these entries. It serves look-ups, and can't follow the brokers.
+    /// A copy with additional entries. For look-ups only: it cannot be synchronised.
     #[must_use]
     pub fn with(&self, mut more: Vec<Revocation>) -> Self {
         let mut copy = self.clone();

@@ -1,4 +1,4 @@
-//! From a request to an edit of the records. Pure.
+//! Converts a revocation request to a record edit. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use crate::entry::{Reason, Revocation};
 use crate::shard::{SHARD_COUNT, Shard};
 
-/// Most entries of one request.
+/// The maximum number of entries per request.
 pub const REQUEST_ENTRIES_MAX: usize = 10_000;
-/// Most entries of one shard, which makes about a million in all. A further one is refused.
+/// The maximum number of entries per shard, about a million in total. More are rejected.
 const SHARD_ENTRIES_MAX: usize = 1_200;
-/// Keys never leave the list, so another CA would free no place.
+/// Revoked keys are never removed, so replacing the CA would not free capacity.
 const FULL: &str = "the list of revoked certificates is full: disable the users instead, or wait \
                     until listed certificates expire";
 
@@ -22,27 +22,27 @@ const FULL: &str = "the list of revoked certificates is full: disable the users 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeRequest {
-    /// At most [`REQUEST_ENTRIES_MAX`]. Without any, the request removes all lapsed entries.
+    /// At most [`REQUEST_ENTRIES_MAX`]. If empty, the request removes all expired entries.
     pub certificates: Vec<Revocation>,
-    /// Answers after the commit, and doesn't wait for the brokers to enforce it.
+    /// Respond after the commit, without waiting for the brokers to enforce it.
     #[serde(default)]
     pub no_wait: bool,
 }
 
-/// Answer to a [`RevokeRequest`].
+/// Response to a [`RevokeRequest`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Revoked {
-    /// The new certificates, without keys. The others were listed before, or have expired.
+    /// The number of certificates added, excluding keys. The rest were already revoked or expired.
     pub added: usize,
-    /// Whether every broker has confirmed that it refuses them and has closed their connections.
+    /// Whether every broker has confirmed the revocation and closed the affected connections.
     pub enforced: bool,
 }
 
-/// The edit that lists the certificates at the Unix second `now`, and how many of them are new.
-/// Lapsed entries leave the shards that it touches.
+/// Returns the edit that revokes the certificates at Unix time `now`, and the number added. Expired
+/// entries are removed from the affected shards.
 ///
 /// # Errors
-/// A sentence that says what to change. Nothing is listed then.
+/// A message with the remedy. Nothing is revoked.
 pub fn revoke(
     policy: &Policy,
     certificates: &[Revocation],
@@ -56,7 +56,7 @@ pub fn revoke(
     for certificate in certificates.iter().chain(&keys) {
         certificate.check()?;
         if certificate.reason == Reason::CertificateHold {
-            return Err("a revocation is final: for certificateHold, suspend the user".to_owned());
+            return Err("revocation is permanent: for certificateHold, suspend the user".to_owned());
         }
         by_shard.entry(certificate.id().shard()).or_default().push(certificate);
     }

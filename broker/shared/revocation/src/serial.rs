@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// Longest serial number. RFC 5280 section 4.1.2.2 allows 20 bytes, and some CAs exceed that.
 const BYTES_MAX: usize = 64;
-/// A serial number of this length is taken to be random, so that no two CAs share it.
+/// Serial numbers of at least this length are assumed to be random and unique across CAs.
 const UNIQUE_BYTES_MIN: usize = 8;
 
 /// A serial number without leading zeros. Its text is lower-case hexadecimal.
@@ -20,18 +20,18 @@ const UNIQUE_BYTES_MIN: usize = 8;
 pub struct Serial(Box<[u8]>);
 
 impl Serial {
-    /// The number with these big-endian bytes.
+    /// Creates a serial number from big-endian bytes.
     ///
     /// # Errors
-    /// It has no byte, or more than 64.
+    /// The input is empty or longer than 64 bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
         match significant(bytes) {
             bytes if (1..=BYTES_MAX).contains(&bytes.len()) => Ok(Self(bytes.into())),
-            _ => Err(format!("a serial number has 1 to {BYTES_MAX} bytes")),
+            _ => Err(format!("a serial number must have 1 to {BYTES_MAX} bytes")),
         }
     }
 
-    /// The number with these big-endian bytes, which are 1 to 64.
+    /// Creates a serial number from 1 to 64 big-endian bytes.
     pub(crate) fn of_short(bytes: &[u8]) -> Self {
         Self(significant(bytes).into())
     }
@@ -41,7 +41,7 @@ impl Serial {
         &self.0
     }
 
-    /// Whether it is long enough to name a certificate without its issuer.
+    /// Whether it is long enough to identify a certificate without its issuer.
     pub fn is_unique(&self) -> bool {
         self.0.len() >= UNIQUE_BYTES_MIN
     }
@@ -60,14 +60,15 @@ pub(crate) fn significant(mut bytes: &[u8]) -> &[u8] {
 impl FromStr for Serial {
     type Err = String;
 
-    /// Takes `4f0a`, `4F:0A`, `4f 0a`, `4f-0a`, `0x4F0A` and OpenSSL's `serial=4F0A`.
+    /// Accepts `4f0a`, `4F:0A`, `4f 0a`, `4f-0a`, `0x4F0A` and OpenSSL's `serial=4F0A`.
     fn from_str(text: &str) -> Result<Self, String> {
         let bare = text.trim();
         let bare = bare.strip_prefix("serial=").unwrap_or(bare);
         let bare = bare.strip_prefix("0x").or_else(|| bare.strip_prefix("0X")).unwrap_or(bare);
         let digits = bare.chars().filter(|c| !matches!(c, ':' | '-') && !c.is_whitespace());
         let digits: Option<Vec<u8>> = digits.map(|c| Some(c.to_digit(16)? as u8)).collect();
-        let digits = digits.ok_or("write a serial number in hexadecimal, as 4f0a… or 4F:0A:…")?;
+        let digits =
+            digits.ok_or("a serial number must be hexadecimal, such as 4f0a… or 4F:0A:…")?;
         let pairs = digits.rchunks(2).rev();
         let bytes: Vec<u8> =
             pairs.map(|pair| pair.iter().fold(0, |sum, d| (sum << 4) | d)).collect();

@@ -1,4 +1,4 @@
-//! The kind of record that holds a part of the list. Pure.
+//! The record kind that stores one shard of the revocation list. Pure.
 
 use broker_policy::records::Kind;
 use schemars::JsonSchema;
@@ -8,25 +8,25 @@ use crate::entry::{Reason, Revocation};
 use crate::id::IssuerId;
 use crate::serial::Serial;
 
-/// The shards that the admin API writes. With 100,000 entries each has about 10 kB, which is what one
-/// more entry costs in the log.
+/// The number of shards that the admin API writes. At 100,000 entries a shard is about 10 kB, which
+/// each new entry adds to the Raft log.
 pub const SHARD_COUNT: usize = 1_024;
 /// The name of the shard that the operator owns.
 pub const DECLARED: &str = "declared";
 
-/// A part of the list: the record `revoked/NAME`.
+/// A shard of the revocation list: the record `revoked/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Shard {
     /// Its number as three hexadecimal digits, or [`DECLARED`].
     pub(crate) name: String,
-    /// By serial number and issuer. They are stored as arrays, which halves the record.
+    /// Sorted by serial number and issuer. Stored as arrays, which halves the record size.
     #[serde(serialize_with = "write_rows", deserialize_with = "read_rows")]
     #[schemars(with = "Vec<(Serial, Option<IssuerId>, Reason, Option<i64>, Option<i64>)>")]
     pub(crate) entries: Vec<Revocation>,
 }
 
 impl Shard {
-    /// The operator's shard with these entries. Of equal certificates the first stays.
+    /// Builds the operator's shard, keeping the first of any duplicates.
     pub fn declared(mut entries: Vec<Revocation>) -> Self {
         let keys: Vec<_> = entries.iter().filter_map(Revocation::with_named_key).collect();
         entries.extend(keys);

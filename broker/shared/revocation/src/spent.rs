@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::digest;
 
-/// For so long a device that has lost the answer may ask again.
+/// How long a device may retry after losing the response.
 const REPEAT_WITHIN_SECONDS: i64 = 3_600;
 
-/// The record `spent-token/DIGEST`. It names no device, so it is no personal data.
+/// The record `spent-token/DIGEST`. It contains no device name, so it is not personal data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpentToken {
     /// The token's SHA-256 in hexadecimal.
@@ -27,7 +27,7 @@ impl SpentToken {
         Self { token: HEXLOWER.encode(token), request: HEXLOWER.encode(&request), at: now }
     }
 
-    /// Whether this use only repeats the `first` one, so that it is allowed.
+    /// Whether this is a permitted retry of the `first` use.
     pub fn repeats(&self, first: &Self) -> bool {
         self.request == first.request && self.at.saturating_sub(first.at) < REPEAT_WITHIN_SECONDS
     }

@@ -1,4 +1,4 @@
-//! The list as records: what a request changes, and how a reader follows.
+//! Tests for revocation requests and incremental list synchronisation.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 use broker_policy::Policy;

@@ -1,4 +1,4 @@
-//! The topics that have schemas, as a document of AsyncAPI 3.0.
+//! Generates an AsyncAPI 3.0 document for the topics that have schemas.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ const NEWER_KEYWORDS: &str = "$anchor $dynamicRef $recursiveRef dependentRequire
                               dependentSchemas maxContains minContains prefixItems \
                               unevaluatedItems unevaluatedProperties";
 
-/// Describes what the cluster called `title` receives.
+/// Describes the messages that the cluster named `title` accepts.
 ///
 /// Each topic filter of a schema is a channel with an operation, and each active version is a
 /// message. The document's own version is the sum of the schemas' highest versions.
@@ -47,7 +47,7 @@ pub fn asyncapi<'a>(title: &str, specs: impl IntoIterator<Item = &'a SchemaSpec>
     })
 }
 
-/// A key that AsyncAPI allows, and that is not taken.
+/// Returns an unused key that is valid in AsyncAPI.
 fn free_id(name: &str, taken: &Map<String, Value>) -> String {
     let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".-".contains(c), "_");
     let numbered = (2..).map(|number| format!("{plain}_{number}"));
@@ -69,9 +69,10 @@ fn channel(spec: &SchemaSpec, filter: &str) -> Value {
         format!("{{level{number}}}")
     });
     let address = levels.collect::<Vec<_>>().join("/");
-    let mut description = format!("The schema {} checks the messages of {filter}.", spec.name);
+    let mut description = format!("The schema {} validates messages on {filter}.", spec.name);
     if spec.transform.is_some() {
-        description += " It transforms them, so subscribers may get another payload or topic.";
+        description +=
+            " It transforms them, so subscribers may receive a different payload or topic.";
     }
     let mut channel = json!({"address": address, "description": description});
     if !parameters.is_empty() {
@@ -98,12 +99,12 @@ fn message(id: &str, spec: &SchemaSpec, version: &SchemaVersion) -> Value {
         let syntax =
             if source.contains("\"proto3\"") || source.contains("'proto3'") { 3 } else { 2 };
         let format = format!("application/vnd.google.protobuf;version={syntax}");
-        // AsyncAPI has no place for imports or for a descriptor set.
+        // AsyncAPI cannot represent imports or a descriptor set.
         let is_whole = !source.is_empty() && imports.is_empty();
         let summary = format!("A Protobuf message {message}").trim_end().to_owned() + ".";
         ("application/x-protobuf", summary, is_whole.then(|| payload(&format, json!(source))))
     } else {
-        ("application/x-protobuf", "A payload of Sparkplug B 3.0.".to_owned(), None)
+        ("application/x-protobuf", "A Sparkplug B 3.0 payload.".to_owned(), None)
     };
     let title = format!("{}, version {}", spec.name, version.version);
     let mut message = json!({"title": title, "summary": summary, "contentType": content_type});
@@ -113,7 +114,7 @@ fn message(id: &str, spec: &SchemaSpec, version: &SchemaVersion) -> Value {
     message
 }
 
-/// Tools need to know only draft 7. So a schema without `$schema` gets it, if its keywords allow.
+/// Tools need only support draft 7, so it is the default if the schema's keywords allow.
 fn draft(schema: &Value) -> &'static str {
     let named = schema["$schema"].as_str().unwrap_or_default();
     let drafts = ["draft-04", "draft-06", "draft-07", "2019-09", "2020-12"];
@@ -133,7 +134,7 @@ fn has_keyword(value: &Value, keyword: &str) -> bool {
     }
 }
 
-/// Tools resolve pointers from the document's root, so they get the schema's place as a prefix.
+/// Prefixes pointers with the schema's location: tools resolve them from the document root.
 fn relocate(value: &mut Value, place: &str) {
     match value {
         Value::Object(members) => {
@@ -142,7 +143,7 @@ fn relocate(value: &mut Value, place: &str) {
             {
                 address.replace_range(..1, place);
             }
-            // It would give the pointers another root.
+            // `$id` would change the base of the pointers.
             members.retain(|name, member| name != "$id" || !member.is_string());
             members.values_mut().for_each(|member| relocate(member, place));
         }

@@ -1,4 +1,4 @@
-//! The checks of a connection: repeated payloads, and its least and most messages.
+//! Per-connection behaviour checks: duplicate payloads, and minimum and maximum message counts.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -7,7 +7,7 @@ use broker_config::Behaviour;
 
 use crate::{Failure, Schema, Schemas};
 
-/// What one connection has published to the schemas that have a behaviour. It outlives their edits.
+/// A connection's publish history for behaviour checks. It survives schema edits.
 #[derive(Clone, Debug, Default)]
 pub struct Habits {
     key: u64,
@@ -25,18 +25,18 @@ struct Habit {
 }
 
 impl Habits {
-    /// For a new connection. Messages are compared by a hash with this random `key`.
+    /// Creates an empty history. `key` is a random key for hashing messages.
     pub const fn new(key: u64) -> Self {
         Self { key, all: Vec::new() }
     }
 
-    /// Whether the connection has published nothing that a behaviour counts.
+    /// Whether no behaviour check has counted a message yet.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// The failures of a connection that ends. A schema that got no message of it has none, because
-    /// every subscriber would fail otherwise.
+    /// Checks minimum counts when a connection closes. Schemas that it never published to are
+    /// skipped, or every subscriber would fail.
     pub fn at_end(&self, schemas: &Schemas) -> Vec<Failure> {
         let all = if self.is_empty() { &[] } else { schemas.all() };
         let failures = all.iter().enumerate().filter_map(|(position, schema)| {
@@ -58,13 +58,13 @@ impl Habits {
         hasher.finish()
     }
 
-    /// The position of the schema's habit, or else the hash of its name.
+    /// The index of the schema's entry, or else the hash of its name.
     fn find(&self, schema: &Schema) -> Result<usize, u64> {
         let hash = self.hash(schema.name());
         self.all.iter().position(|habit| habit.schema == hash).ok_or(hash)
     }
 
-    /// Counts a message, and says why it fails. It has a `hash` if the schema forbids repeats.
+    /// Counts and checks a message. `hash` is set if the schema forbids duplicates.
     pub(crate) fn note(&mut self, schema: &Schema, hash: Option<u64>) -> Result<(), String> {
         let at = self.find(schema).unwrap_or_else(|schema| {
             self.all.push(Habit { schema, messages: 0, last: None });
@@ -75,12 +75,12 @@ impl Habits {
         let is_repeat = std::mem::replace(&mut habit.last, hash) == hash && hash.is_some();
         match messages_max.filter(|most| habit.messages > *most) {
             Some(most) => Err(format!("the connection has published more than {most} messages")),
-            None if is_repeat => Err("the message repeats the one before it".to_owned()),
+            None if is_repeat => Err("the message duplicates the previous one".to_owned()),
             None => Ok(()),
         }
     }
 
-    /// After the deletion of a retained message, its payload is no repeat.
+    /// After a retained message is deleted, the same payload is no longer a duplicate.
     pub(crate) fn forget_last(&mut self, schema: &Schema) {
         if let Ok(at) = self.find(schema) {
             self.all[at].last = None;

@@ -1,27 +1,27 @@
-//! What Protobuf and Avro share: bytes that may lie, numbers, and the way to a field.
+//! Helpers shared by Protobuf and Avro: untrusted input, number conversion and error paths.
 
 use broker_sql::wire::WireError;
 use broker_sql::{EvalError, Meter, Value};
 
 use crate::format::Misfit;
 
-/// How many messages, records, arrays and maps may be inside one another. Rules read no deeper values.
+/// Maximum nesting of messages, records, arrays and maps. Rules have the same limit.
 pub(crate) const DEPTH_MAX: usize = 64;
-/// The longest way to a field that a reason names, in bytes.
+/// Maximum length of a field path in an error, in bytes.
 const PATH_BYTES_MAX: usize = 120;
 
-/// A fault of the value at hand. Those who contain the value add the way to it.
+/// An error in the current value. Callers prepend the field path.
 #[cold]
 pub(crate) fn fault(fault: impl Into<String>) -> Misfit {
     Misfit::new("", fault)
 }
 
-/// The fault of a value that a rule wants to encode.
+/// A type error in a value that a rule encodes.
 pub(crate) fn wrong_type(value: &Value, wanted: &str) -> Misfit {
-    fault(format!("must be {wanted}, and is {}", value.kind()))
+    fault(format!("must be {wanted}, but is {}", value.kind()))
 }
 
-/// Puts the name of a field before the way to a fault.
+/// Prepends a field name to an error's path.
 #[cold]
 pub(crate) fn in_field(name: &str, mut misfit: Misfit) -> Misfit {
     misfit.field = misfit.field.map(|field| {
@@ -36,13 +36,13 @@ pub(crate) fn in_field(name: &str, mut misfit: Misfit) -> Misfit {
     misfit
 }
 
-/// Puts the position of an element before the way to a fault.
+/// Prepends an array index to an error's path.
 #[cold]
 pub(crate) fn in_element(index: usize, misfit: Misfit) -> Misfit {
     in_field(&format!("[{index}]"), misfit)
 }
 
-/// The depth of what is inside a value at `depth`.
+/// Increments `depth`, and enforces the nesting limit.
 #[inline]
 pub(crate) fn deeper(depth: usize) -> Result<usize, Misfit> {
     if depth < DEPTH_MAX { Ok(depth + 1) } else { Err(too_deep()) }
@@ -53,12 +53,12 @@ fn too_deep() -> Misfit {
     fault(format!("is nested deeper than {DEPTH_MAX} levels"))
 }
 
-/// Names the most common cause of a misfit, where it applies.
+/// Replaces the error if the payload looks like JSON, which is the most common cause.
 #[cold]
 pub(crate) fn or_json(payload: &[u8], format: &str, misfit: Misfit) -> Misfit {
     let rest = payload.strip_prefix(b"{").map(|rest| &rest[..rest.len().min(64)]);
     match rest.map(<[u8]>::trim_ascii_start) {
-        Some([b'"' | b'}', ..]) => fault(format!("looks like JSON, and must be {format}")),
+        Some([b'"' | b'}', ..]) => fault(format!("looks like JSON, but must be {format}")),
         _ => misfit,
     }
 }
@@ -67,31 +67,31 @@ impl From<WireError> for Misfit {
     #[cold]
     fn from(error: WireError) -> Self {
         fault(match error {
-            WireError::Truncated => "is cut short",
-            WireError::Overflow => "has a number beyond 64 bits",
+            WireError::Truncated => "is truncated",
+            WireError::Overflow => "has a varint longer than 64 bits",
         })
     }
 }
 
-/// Pays for checking that bytes are text.
+/// Validates UTF-8, charging the meter.
 #[inline]
 pub(crate) fn utf8<'a>(bytes: &'a [u8], meter: &Meter) -> Result<&'a str, Misfit> {
     meter.step(1 + bytes.len() / 8)?;
     str::from_utf8(bytes).map_err(|_| fault("is not UTF-8"))
 }
 
-/// Sensors do send NaN. It becomes `null`, and doesn't cost the other fields.
+/// Sensors do send NaN. It becomes `null`, so the other fields still decode.
 pub(crate) fn from_float(number: f64) -> Value {
     if number.is_finite() { Value::Float(number) } else { Value::Null }
 }
 
-/// The shortest decimal that means this number: 21.6, and not 21.600000381469727.
+/// Converts via the shortest round-trip decimal: 21.6, not 21.600000381469727.
 pub(crate) fn from_single(number: f32, meter: &Meter) -> Result<Value, EvalError> {
     meter.step(20)?;
     Ok(number.to_string().parse().map_or(Value::Null, from_float))
 }
 
-/// An integer of the type `name`. A float without a fraction is one too.
+/// Converts to the integer type `name`. Accepts a float with no fractional part.
 pub(crate) fn to_integer<T: TryFrom<i128>>(value: &Value, name: &str) -> Result<T, Misfit> {
     let number = match value {
         Value::Int(number) => Some(i128::from(*number)),
@@ -104,7 +104,7 @@ pub(crate) fn to_integer<T: TryFrom<i128>>(value: &Value, name: &str) -> Result<
 
 #[cold]
 pub(crate) fn out_of_range(name: &str) -> Misfit {
-    fault(format!("is out of the range of {name}"))
+    fault(format!("is out of range for {name}"))
 }
 
 pub(crate) fn to_double(value: &Value) -> Result<f64, Misfit> {

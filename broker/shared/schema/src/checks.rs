@@ -1,7 +1,7 @@
-//! Judges a message by the schemas of its topic.
+//! Validates a message against the schemas of its topic.
 //!
-//! [`Checks::examine`] runs the checks. For a message that passes unchanged it builds no value, and
-//! nothing else is needed. [`Examination::conclude`] transforms, diverts or flags the others.
+//! [`Checks::examine`] runs the checks without building a value, which is enough for a message that
+//! passes unchanged. [`Examination::conclude`] transforms, diverts or flags the others.
 
 use std::cmp::Reverse;
 
@@ -22,7 +22,7 @@ pub struct Checks {
     pub(crate) positions: SmallVec<[usize; 2]>,
 }
 
-/// What the checks need of a message.
+/// The parts of a message that validation needs.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Glance<'a> {
     /// The topic name, without `$delayed/…`.
@@ -35,7 +35,7 @@ pub struct Glance<'a> {
     pub has_marks: bool,
 }
 
-/// A message after its checks.
+/// Check results for a message, before transformations and failure actions are applied.
 #[derive(Debug)]
 pub struct Examination<'a> {
     schemas: &'a Schemas,
@@ -43,24 +43,24 @@ pub struct Examination<'a> {
     steps_at_first: usize,
     passed: SmallVec<[Passed; 2]>,
     failures: Vec<Failure>,
-    /// The further topics that retain it.
+    /// Additional topics on which to retain the message.
     kept_at: Vec<String>,
     has_marks: bool,
     has_transform: bool,
 }
 
 impl Checks {
-    /// The set that they belong to.
+    /// The schema set that these checks belong to.
     pub fn schemas(&self) -> &Schemas {
         &self.schemas
     }
 
-    /// Their positions in [`Schemas::all`].
+    /// The schemas' indexes in [`Schemas::all`].
     pub fn positions(&self) -> &[usize] {
         &self.positions
     }
 
-    /// [`Self::examine`] and [`Examination::conclude`] in one.
+    /// Runs [`Self::examine`], then [`Examination::conclude`].
     pub fn judge(
         &self,
         message: &Message,
@@ -73,12 +73,12 @@ impl Checks {
             .conclude(message, context)
     }
 
-    /// Whether a schema among them has a behaviour, so that a connection needs [`Habits`].
+    /// Whether any schema has behaviour checks, so that a connection needs [`Habits`].
     pub fn needs_habits(&self) -> bool {
         self.positions.iter().any(|&position| has_behaviour(&self.schemas.all()[position]))
     }
 
-    /// Checks a message. Without `habits`, which only a connection has, no behaviour is checked.
+    /// Validates a message. Behaviour checks run only with a connection's `habits`.
     #[inline]
     pub fn examine(&self, glance: Glance, mut habits: Option<&mut Habits>) -> Examination<'_> {
         let Glance { topic, payload, retain, has_marks } = glance;
@@ -122,7 +122,7 @@ fn has_behaviour(schema: &Schema) -> bool {
 }
 
 impl Examination<'_> {
-    /// Whether the verdict is [`Verdict::Pass`], with nothing to do but to count [`Self::passed`].
+    /// Whether the result is [`Verdict::Pass`], so the caller need only count [`Self::passed`].
     #[inline]
     pub fn is_clean(&self) -> bool {
         self.failures.is_empty()
@@ -137,13 +137,13 @@ impl Examination<'_> {
         &self.passed
     }
 
-    /// The steps that it has taken so far.
+    /// The meter steps used so far.
     #[inline]
     pub fn steps(&self) -> usize {
         self.steps_at_first - self.meter.steps_left()
     }
 
-    /// Decides what becomes of the message that was examined. It sets the context's rule and schemas.
+    /// Decides the outcome of the validated message. Overrides the context's rule and schemas.
     pub fn conclude(mut self, message: &Message, context: &Context) -> Judgement {
         let verdict = if self.is_clean() { Verdict::Pass } else { self.decide(message, context) };
         let action = self.strictest().map(|failure| failure.action);
@@ -187,12 +187,12 @@ impl Examination<'_> {
     #[cold]
     fn fail(&mut self, position: usize, topic: &str, reason: impl Into<Sensitive>) {
         let schema = &*self.schemas.all()[position];
-        // Hosts get a birth that is only flagged, so it replaces the one before it too.
+        // A flagged birth still reaches host applications, so it also replaces the last one.
         self.kept_at.extend(schema.active().find_map(|it| it.format.kept_at(topic)));
         self.failures.push(Failure::new(position, schema, reason));
     }
 
-    /// Only the broker publishes Sparkplug's certificates, whatever the schema does with failures.
+    /// Only the broker may publish Sparkplug certificates, regardless of the failure action.
     #[cold]
     fn refuses_certificate(&mut self, position: usize, topic: &str) -> bool {
         let schema = &*self.schemas.all()[position];
@@ -204,7 +204,7 @@ impl Examination<'_> {
         is_forged
     }
 
-    /// Of the failures with the strictest action, the first.
+    /// The first failure with the strictest action.
     fn strictest(&self) -> Option<&Failure> {
         self.failures.iter().min_by_key(|failure| Reverse(failure.action))
     }
@@ -245,7 +245,7 @@ impl Examination<'_> {
         }
     }
 
-    /// Runs the transformations of the schemas that the message has passed, each on the result before.
+    /// Chains the transformations of the schemas that the message passed.
     fn transform(&mut self, message: &Message, context: &Context) -> Option<Made> {
         let (mut made, mut is_changed) = (Made::of(message), false);
         for passed in self.passed.clone() {
@@ -275,14 +275,14 @@ impl Examination<'_> {
     ) -> Result<Option<Made>, EvalError> {
         let (schema, meter) = (&self.schemas.all()[passed.schema], &self.meter);
         let Some(transform) = &schema.transform else { return Ok(None) };
-        // The message is copied, and each user property that is set looks at all the others.
+        // The message is copied, and setting a user property scans all the others.
         meter.allocate(made.bytes())?;
         meter.step(64 * made.user_properties.len())?;
         let version = passed.version.and_then(|number| schema.version(number));
         let decode = || match version
             .map(|it| it.format.decode(original.topic, &made.payload, meter))
         {
-            // An earlier transformation may have made JSON of the payload.
+            // An earlier transformation may have converted the payload to JSON.
             Some(Err(_)) if made.payload != original.payload && !meter.has_refused() => Ok(None),
             decoded => decoded.transpose().map_err(|misfit| EvalError::new(misfit.reason())),
         };
@@ -292,7 +292,7 @@ impl Examination<'_> {
         change.map(|change| made.changed(change).map_err(EvalError::new)).transpose()
     }
 
-    /// The message as it came, on the topic of the schema that diverts it.
+    /// The original message, moved to the schema's diversion topic.
     fn divert(&mut self, message: &Message, position: usize) -> Option<Made> {
         let diversion = self.schemas.all()[position].diversion.as_ref();
         let Some(topic) = diversion.and_then(|diversion| diversion.topic(message)) else {
@@ -306,8 +306,8 @@ impl Examination<'_> {
         Some(Made { topic, retain: false, ..Made::of(message) })
     }
 
-    /// Checks a message by the schemas of its new topic. It is never moved twice, and its publisher
-    /// didn't choose the topic, so each of them either flags or refuses.
+    /// Validates a moved message against the schemas of its new topic. They can only flag or reject
+    /// it: it never moves twice, and the publisher did not choose the topic.
     fn check_moved(&mut self, made: &Made, diverting: Option<usize>) {
         if diverting.is_some() {
             self.kept_at.clear();

@@ -1,4 +1,4 @@
-//! Reads and writes payloads, for the SQL and for people.
+//! Decodes and encodes payloads by schema, for SQL functions and for display.
 
 use broker_admin_api::{Decoded, SchemaFormat};
 use broker_sql::sparkplug::{Births, name_aliases};
@@ -8,19 +8,19 @@ use crate::format::{Format, Misfit};
 use crate::schema::{Version, first_fit, format_name, format_of};
 use crate::{Schema, Schemas, sparkplug};
 
-/// The longest name that an error repeats.
+/// Maximum length of a name quoted in an error.
 const NAME_BYTES_MAX: usize = 120;
 
-/// A payload, as a schema reads it.
+/// A payload decoded by a schema.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Read {
     /// The schema's name.
     pub schema: String,
-    /// The version that it fits.
+    /// The matching version.
     pub version: u32,
     /// That version's format.
     pub format: SchemaFormat,
-    /// What it says.
+    /// The decoded value.
     pub value: Value,
 }
 
@@ -32,10 +32,10 @@ impl From<Read> for Decoded {
 }
 
 impl Schemas {
-    /// Reads a payload by the first schema of its topic that it fits, in any version.
+    /// Decodes a payload with the first matching schema of its topic, in any version.
     ///
     /// # Errors
-    /// Why none reads it. That may name keys of the payload.
+    /// No schema matches. The error may contain keys of the payload.
     pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<Read, String> {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
         for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
@@ -57,7 +57,7 @@ impl Schemas {
         Err(first_reason.unwrap_or_else(|| "no schema describes this topic's payloads".to_owned()))
     }
 
-    /// Decodes a payload, and names the aliases of Sparkplug metrics.
+    /// Decodes a payload, and resolves Sparkplug metric aliases.
     fn read(
         &self,
         format: &dyn Format,
@@ -72,7 +72,7 @@ impl Schemas {
         Ok(value)
     }
 
-    /// The result of the first version that succeeds. The outer error is one of the call itself.
+    /// The result of the first version that succeeds. The outer error means the call failed.
     fn attempt<'s, T, V: Iterator<Item = &'s Version>>(
         &'s self,
         coding: &Coding,
@@ -80,7 +80,7 @@ impl Schemas {
         act: impl Fn(&dyn Format) -> Result<T, Misfit>,
     ) -> Result<Result<T, EvalError>, EvalError> {
         let error = |rest: &str| EvalError::new(format!("schema {}{rest}", brief(coding.schema)));
-        // The name may come from the message, so an unknown one is not repeated.
+        // The name may come from the message, so the error does not quote it.
         let unknown = || EvalError::new("there is no schema of that name");
         let schema = self.get(coding.schema).ok_or_else(unknown)?;
         if schema.problem().is_some() {
@@ -94,7 +94,7 @@ impl Schemas {
                 coding.message.filter(|_| is_protobuf).map(|name| version.format.named(name));
             let format = match &other {
                 Some(other) => {
-                    other.as_deref().ok_or_else(|| Misfit::new("", "is of no message"))?
+                    other.as_deref().ok_or_else(|| Misfit::new("", "has no such message type"))?
                 }
                 None => &*version.format,
             };

@@ -1,4 +1,4 @@
-//! Compares the versions of a schema with each other, and with those in force.
+//! Compatibility checks among a schema's versions, and against the applied schema.
 
 use broker_config::{Compatibility, SchemaVersion};
 
@@ -6,12 +6,12 @@ use crate::format::Reads;
 use crate::schema::{Schema, SchemaError, Version, path_of};
 
 impl Schema {
-    /// Checks that each version keeps what the chosen compatibility demands, and gives warnings about
-    /// changes that may break a reader, followed by [`Self::doubts`]. A new number is also compared with
-    /// the schema `in_force`.
+    /// Checks each version against the compatibility mode. Returns warnings about changes that may
+    /// break a reader, followed by [`Self::doubts`]. A new version is also compared with the
+    /// applied schema, `in_force`.
     ///
     /// # Errors
-    /// The first version that breaks it, with the change that does.
+    /// The first incompatible version, with the breaking change.
     pub fn compatibility(&self, in_force: Option<&Self>) -> Result<Vec<String>, SchemaError> {
         use Compatibility as C;
         let (is_backward, is_forward, is_transitive) = match self.spec().compatibility {
@@ -54,7 +54,7 @@ impl Schema {
         Ok(warnings)
     }
 
-    /// Of the `count` versions before a new number, those in force that this edit removes or corrects.
+    /// The applied versions that this edit removes or changes, among the `count` before `new`.
     fn former<'a>(&self, new: &Version, in_force: &'a Self, count: usize) -> Vec<&'a Version> {
         let is_new = |version: &Version| in_force.version(version.number).is_none();
         if !is_new(new) {
@@ -63,7 +63,7 @@ impl Schema {
         let is_earlier = |version: &&Version| version.number < new.number;
         let mut earlier: Vec<_> = in_force.versions.iter().filter(is_earlier).take(count).collect();
         if earlier.is_empty() {
-            // A lower number is no way around the comparison.
+            // Choosing a lower version number must not bypass the check.
             let removed = in_force.versions.iter().filter(|old| self.version(old.number).is_none());
             earlier.extend(removed.take(count));
         }

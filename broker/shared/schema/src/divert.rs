@@ -1,4 +1,4 @@
-//! The topic of a diverted message.
+//! Topic templates for diverting invalid messages.
 
 use std::fmt::Write as _;
 
@@ -46,17 +46,18 @@ impl Diversion {
             Message { topic: "t", client_id: "c", username: Some("u"), ..Message::default() };
         match (&diversion.0[..], diversion.topic(&sample)) {
             ([Piece::Topic], _) => {
-                Err(SchemaError::new(KEY, "give another topic, such as invalid/${topic}"))
+                Err(SchemaError::new(KEY, "specify a different topic, such as invalid/${topic}"))
             }
             ([Piece::Text(text)], _) if is_target(text) => Ok(diversion),
             (_, Some(_)) => Ok(diversion),
-            (_, None) => {
-                Err(SchemaError::new(KEY, "give a topic without + and # that doesn't start with $"))
-            }
+            (_, None) => Err(SchemaError::new(
+                KEY,
+                "specify a topic without + and # that doesn't start with $",
+            )),
         }
     }
 
-    /// The topic for a message, unless it would be invalid or the message's own.
+    /// Renders the topic; `None` if it is invalid or equals the original topic.
     pub(crate) fn topic(&self, message: &Message) -> Option<String> {
         let mut topic = String::new();
         for piece in &self.0 {
@@ -74,7 +75,7 @@ impl Diversion {
     }
 }
 
-/// Appends a device's text with `%` escapes, so that it stays within one level.
+/// Appends client-supplied text, percent-encoded so that it stays within one level.
 fn push_level(topic: &mut String, text: &str) {
     for character in text.chars() {
         let mut buffer = [0; 4];
@@ -83,7 +84,7 @@ fn push_level(topic: &mut String, text: &str) {
             topic.push_str(character);
         } else {
             for byte in character.bytes() {
-                // A string takes every write.
+                // Writing to a `String` cannot fail.
                 let _ = write!(topic, "%{byte:02X}");
             }
         }

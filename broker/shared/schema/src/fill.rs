@@ -1,4 +1,4 @@
-//! Puts the files that `[[schema]]` names into its versions. The caller reads them.
+//! Inlines the definition files that `[[schema]]` refers to. The caller does the file IO.
 
 use std::path::{Component, Path};
 
@@ -9,10 +9,10 @@ use broker_config::{ProtobufSchema, SchemaVersion};
 
 type Read<'a> = &'a mut dyn FnMut(&Path) -> Result<Vec<u8>, String>;
 
-/// Replaces the `file` of a version by its content, and gives its name.
+/// Replaces a version's `file` with its content, and returns the file name.
 ///
 /// # Errors
-/// The first one of `read`.
+/// The first error from `read`.
 pub fn fill(
     version: &mut SchemaVersion,
     is_file: &dyn Fn(&Path) -> bool,
@@ -36,7 +36,7 @@ pub fn fill(
     Ok(Some(file))
 }
 
-/// Adds the imported files that lie in or below the folder. The compiler names those that are missing.
+/// Adds the imported files under the directory. The compiler reports missing imports.
 fn add_imports(
     schema: &mut ProtobufSchema,
     folder: &Path,
@@ -57,7 +57,7 @@ fn add_imports(
     Ok(())
 }
 
-/// The first string after each word `import`. One in a comment at most adds a file that is not used.
+/// The first string after each `import`. A match in a comment only adds an unused file.
 fn imports_of(text: &str) -> impl Iterator<Item = String> {
     let after = text.match_indices("import").map(|(at, _)| &text[at..]);
     after.filter_map(|rest| rest.split(['"', '\'']).nth(1)).map(str::to_owned)

@@ -1,4 +1,4 @@
-//! What every format offers.
+//! The trait that payload formats implement, and its error types.
 
 use std::any::Any;
 use std::fmt;
@@ -6,36 +6,36 @@ use std::fmt;
 use broker_redact::Sensitive;
 use broker_sql::{EvalError, Meter, Value};
 
-/// One compiled definition. All its work on a payload goes through the meter.
+/// A compiled schema definition. All work on a payload is metered.
 pub(crate) trait Format: Any + fmt::Debug + Send + Sync {
-    /// Checks a payload. This is on the path of a message.
+    /// Validates a payload. This is on the hot path.
     fn check(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<(), Misfit>;
 
-    /// As [`Self::check`], for a format whose reasons are expensive.
+    /// As [`Self::check`], but skips building the error, which can be expensive.
     fn fits(&self, topic: &str, payload: &[u8], meter: &Meter) -> bool {
         self.check(topic, payload, meter).is_ok()
     }
 
-    /// Checks a payload, and reads it.
+    /// Validates and decodes a payload.
     fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, Misfit>;
 
-    /// Writes a value as a payload that fits.
+    /// Encodes a value as a valid payload.
     fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit>;
 
-    /// Whether it reads all that `writer` accepts. A definition of another format gives `No`.
+    /// Whether this accepts every payload that `writer` does. `No` if the formats differ.
     fn reads(&self, writer: &dyn Format) -> Reads;
 
-    /// The parts of the definition that probably don't do what their author meant.
+    /// Warnings about likely mistakes in the definition.
     fn doubts(&self) -> &[String] {
         &[]
     }
 
-    /// The further topic on which the broker retains a message that has passed.
+    /// An additional topic on which the broker retains a valid message.
     fn kept_at(&self, _topic: &str) -> Option<String> {
         None
     }
 
-    /// Another message of the same definition, for a function of the SQL that names one.
+    /// Looks up another message type in the definition, for SQL functions that specify one.
     fn named(&self, _message: &str) -> Option<Box<dyn Format>> {
         None
     }
@@ -45,24 +45,24 @@ pub(crate) trait Format: Any + fmt::Debug + Send + Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reads {
     Yes,
-    /// The answer is unknown, or only unusual payloads fail. The sentence names the difference.
+    /// Unknown, or only unusual payloads fail. The text describes the difference.
     Perhaps(String),
-    /// The sentence names the difference. It holds whichever of the two is the newer one.
+    /// Incompatible. The text describes the difference, whichever version is newer.
     No(String),
 }
 
-/// Stands for a key that the schema doesn't declare. Such a key may be data, like an email address.
+/// Placeholder for an undeclared key, which may be sensitive data such as an email address.
 pub(crate) const UNDECLARED: &str = "*";
 
-/// The fault of a required field that a payload lacks.
+/// The error text for a missing required field.
 pub(crate) const MISSING: &str = "is missing";
 
-/// Why a payload doesn't fit. It quotes no value, and displays only the keys that the schema declares.
+/// A payload validation error. It quotes no value, and displays only declared keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Misfit {
     /// The field, such as `readings[2].temperature`; empty for the whole payload.
     pub field: Sensitive,
-    /// Its fault, as the rest of a sentence, such as `is above the maximum of 200`.
+    /// The text that follows the field name, such as `is above the maximum of 200`.
     pub fault: String,
 }
 
@@ -71,7 +71,7 @@ impl Misfit {
         Self { field: field.into(), fault: fault.into() }
     }
 
-    /// The field and its fault.
+    /// The full message: the field and the problem.
     pub fn reason(&self) -> Sensitive {
         self.field.map(|field| match field {
             "" => format!("the payload {}", self.fault),
@@ -79,7 +79,7 @@ impl Misfit {
         })
     }
 
-    /// How far the check came: to no field, to one that the payload lacks, or to one that it has.
+    /// Ranks how far validation got: no field, a missing field, or an invalid field.
     pub(crate) fn progress(&self) -> u8 {
         if self.field.is_empty() { 0 } else { 1 + u8::from(self.fault != MISSING) }
     }
@@ -97,12 +97,12 @@ impl fmt::Display for Misfit {
     }
 }
 
-/// Why a definition doesn't compile.
+/// A compile error in a schema definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mistake {
-    /// The line and the character in it, both from 1.
+    /// The 1-based line and column.
     pub place: Option<(u32, u32)>,
-    /// What is wrong, and what to change. It names the file if that is an imported one.
+    /// The problem and its fix, with the file name if the error is in an import.
     pub message: String,
 }
 

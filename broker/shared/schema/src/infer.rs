@@ -1,4 +1,4 @@
-//! A schema from sample messages.
+//! Infers a schema from sample messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,21 +10,21 @@ use serde_json::{Map, Value, json};
 
 use crate::json::payload::{self, Tree};
 
-/// Deeper values get only their type.
+/// Beyond this depth, only a value's type is inferred.
 const DEPTH_MAX: usize = 12;
-/// An object with more names is a map: its names are data, and none is declared.
+/// An object with more keys is treated as a map, and no key is declared.
 const FIELDS_MAX: usize = 200;
-/// The most fields in all.
+/// Maximum total number of fields.
 const ALL_FIELDS_MAX: usize = 800;
 const NAME_BYTES_MAX: usize = 128;
-/// Formats that a text hardly has by chance.
+/// String formats that are unlikely to match by chance.
 const FORMATS: [&str; 7] = ["date-time", "date", "time", "uuid", "ipv4", "ipv6", "email"];
 const FORMATTED_BYTES_MAX: usize = 254;
 
-/// Learns a definition from messages, each given as topic and payload.
+/// Infers a definition from pairs of topic and payload.
 ///
-/// It is Sparkplug B if no fewer messages have its topics than are JSON. Otherwise it is a JSON
-/// Schema that all those payloads fit. Without a message of either kind there is none.
+/// Returns Sparkplug B if at least as many messages have Sparkplug topics as are JSON, otherwise a
+/// JSON Schema that accepts all JSON samples, or none if there is neither kind.
 pub fn infer<T: AsRef<str>, P: AsRef<[u8]>>(
     messages: impl IntoIterator<Item = (T, P)>,
 ) -> Option<Inferred> {
@@ -55,12 +55,12 @@ pub fn infer<T: AsRef<str>, P: AsRef<[u8]>>(
     (used > 0).then(|| Inferred { definition, skipped: all - used })
 }
 
-/// What the values at one place have in common.
+/// The common structure of the values at one path.
 #[derive(Default)]
 struct Shape {
     values: u64,
     types: BTreeSet<&'static str>,
-    /// The formats that all its strings have, once there was one.
+    /// The formats that all strings so far match; `None` before the first string.
     formats: Option<Vec<&'static str>>,
     objects: u64,
     fields: BTreeMap<String, Shape>,
@@ -107,7 +107,7 @@ impl Learner {
         }
     }
 
-    /// A name that is left out once stays so, since its first values are lost.
+    /// A key that was skipped once stays undeclared, since its earlier values are lost.
     fn declare(&mut self, shape: &mut Shape, name: &str) {
         let is_plain = name.len() <= NAME_BYTES_MAX && !name.contains(text::UNREADABLE);
         if shape.fields.len() == FIELDS_MAX {
@@ -125,7 +125,7 @@ impl Shape {
         let is_covered = |name: &str| name == "integer" && self.types.contains("number");
         let types: Vec<_> = self.types.iter().filter(|name| !is_covered(name)).collect();
         let mut schema = match types[..] {
-            // A field that was always `null` has not shown its type.
+            // The type of a field that was always `null` is unknown.
             [&"null"] => json!({}),
             [only] => json!({"type": only}),
             _ => json!({"type": types}),

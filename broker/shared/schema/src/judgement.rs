@@ -1,4 +1,4 @@
-//! What the schemas of a topic say about one message.
+//! The outcome of validating a message against its topic's schemas.
 
 use broker_admin_api::SchemaOutcome;
 use broker_config::FailureAction;
@@ -7,32 +7,32 @@ use broker_sql::is_mqtt_string;
 
 use crate::{Made, Schema};
 
-/// The longest reason.
+/// Maximum length of a failure reason.
 const REASON_BYTES_MAX: usize = 400;
 
-/// The verdict on a message, and what to count.
+/// The validation outcome for a message, with the details for metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Judgement {
-    /// What to do with the message.
+    /// The action to take on the message.
     pub verdict: Verdict,
-    /// The schemas that it has passed, even if another one has failed it.
+    /// The schemas that the message passed, even if it failed another.
     pub passed: Vec<Passed>,
     /// At most one for each schema. They all have the message's outcome.
     pub failures: Vec<Failure>,
-    /// Further messages to publish with it, which need no check.
+    /// Additional messages to publish, which need no validation.
     pub also: Vec<Made>,
-    /// Whether it is delivered in spite of its failures, and must be kept for review.
+    /// Whether the message is delivered despite failures, and must be stored for review.
     pub is_flagged: bool,
-    /// The steps that all this took.
+    /// The total meter steps used.
     pub steps: usize,
 }
 
-/// What to do with a message.
+/// The action to take on a validated message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Deliver it as it came.
+    /// Deliver the message unchanged.
     Pass,
-    /// Deliver this in its place: it is transformed, diverted, flagged, or rid of forged marks.
+    /// Deliver this instead: transformed, diverted, flagged, or stripped of reserved properties.
     Changed(Box<Made>),
     /// Deliver nothing. The text is a valid Reason String.
     Refuse(String),
@@ -43,24 +43,24 @@ pub enum Verdict {
 /// A schema that a message has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Passed {
-    /// Its position in [`crate::Schemas::all`].
+    /// The schema's index in [`crate::Schemas::all`].
     pub schema: usize,
-    /// The highest active version that fits, if it has versions.
+    /// The highest matching active version, if the schema has versions.
     pub version: Option<u32>,
 }
 
 /// A schema that a message or a connection has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Its position in [`crate::Schemas::all`].
+    /// The schema's index in [`crate::Schemas::all`].
     pub schema: usize,
-    /// Its name.
+    /// The schema's name.
     pub name: String,
-    /// The field and its fault. It is short and printable, and quotes no value.
+    /// The validation error. It is short and printable, and quotes no value.
     pub reason: Sensitive,
-    /// What became of the message.
+    /// The message's final outcome.
     pub outcome: SchemaOutcome,
-    /// What this schema asks for.
+    /// This schema's configured failure action.
     pub(crate) action: FailureAction,
 }
 
@@ -78,12 +78,12 @@ impl Failure {
     }
 }
 
-/// A device chooses the names of its fields.
+/// Sanitises a reason, since field names come from the client.
 fn printable(text: &str) -> String {
     text.replace(|character: char| !is_mqtt_string(character.encode_utf8(&mut [0; 4])), "?")
 }
 
-/// What an action makes of a message.
+/// The outcome that a failure action produces.
 pub const fn outcome_of(action: FailureAction) -> SchemaOutcome {
     match action {
         FailureAction::Flag => SchemaOutcome::Flagged,

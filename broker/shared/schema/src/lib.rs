@@ -1,7 +1,7 @@
-//! Schemas of payloads: their formats, their versions, and the verdict on a message.
+//! Payload schemas: formats, versions and message validation.
 //!
-//! [`Schema::compile`] checks one spec. [`Schemas`] holds all of a broker, and gives the [`Checks`] of a
-//! topic. Those give the [`Judgement`] of a message. `docs/reference/schemas.md` has the rules.
+//! [`Schema::compile`] compiles one spec. [`Schemas`] contains a broker's schemas and returns a
+//! topic's [`Checks`], which produce a [`Judgement`]. See `docs/reference/schemas.md`.
 
 mod asyncapi;
 mod avro;

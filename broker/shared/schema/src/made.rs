@@ -1,4 +1,4 @@
-//! A message that a schema has changed or made.
+//! Messages that a schema has modified or generated.
 
 use broker_sql::{Change, Message, Properties, Value, is_mqtt_string, is_topic};
 
@@ -11,7 +11,7 @@ pub const ORIGINAL_TOPIC_PROPERTY: &str = "original-topic";
 
 /// Spec: MQTT 5.0 section 1.5.6.
 const BINARY_BYTES_MAX: usize = 65_535;
-/// The most values that a transformation gives one user property, and the most names that it sets.
+/// Maximum user property names that a transformation sets, and values per name.
 const USER_PROPERTIES_MAX: usize = 64;
 
 /// Whether only the broker may set this user property on a checked topic.
@@ -20,7 +20,7 @@ pub fn is_mark(name: &str) -> bool {
     name == FAILURE_PROPERTY || name == ORIGINAL_TOPIC_PROPERTY
 }
 
-/// A whole message. Each text is valid in its place, but the packet may be larger than before.
+/// An owned message. Each field is valid, but the packet may be larger than the original.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Made {
     /// The topic name.
@@ -46,7 +46,7 @@ pub struct Made {
 }
 
 impl Made {
-    /// A copy without the [marks](is_mark).
+    /// Copies a message without its [reserved properties](is_mark).
     pub fn of(message: &Message) -> Self {
         let properties = message.properties;
         let user = properties.user.iter().filter(|(name, _)| !is_mark(name));
@@ -69,7 +69,7 @@ impl Made {
         self.user_properties.iter().map(|(name, value)| (&**name, &**value)).collect()
     }
 
-    /// Shows it to `act` as a message of the publisher of `original`.
+    /// Calls `act` with this message, attributed to the publisher of `original`.
     pub(crate) fn as_message<T>(&self, original: &Message, act: impl FnOnce(&Message) -> T) -> T {
         let properties = Properties {
             user: &self.user_pairs(),
@@ -87,7 +87,7 @@ impl Made {
         self.user_properties.push((name.to_owned(), value.to_owned()));
     }
 
-    /// The memory of its contents.
+    /// The size of the contents in memory.
     pub(crate) fn bytes(&self) -> usize {
         let user = self.user_properties.iter().map(|(name, value)| 64 + name.len() + value.len());
         let texts = [&self.content_type, &self.response_topic].into_iter().flatten();
@@ -103,7 +103,7 @@ impl Made {
         let mut made = self.clone();
         if let Some(payload) = payload {
             made.payload_format = made.payload_format.filter(|_| str::from_utf8(&payload).is_ok());
-            // The publisher's Content Type described another payload.
+            // The publisher's Content Type described the original payload.
             made.content_type =
                 made.content_type.filter(|_| is_json).map(|_| "application/json".into());
             made.payload = payload;
@@ -114,7 +114,7 @@ impl Made {
         Ok(made)
     }
 
-    /// The error says what the value must be.
+    /// The error describes the expected value.
     fn set(&mut self, part: &str, value: &Value) -> Result<(), &'static str> {
         let text = |is_valid: &dyn Fn(&str) -> bool| {
             value.as_str().filter(|text| is_valid(text)).map(str::to_owned)
@@ -154,19 +154,19 @@ impl Made {
         Ok(())
     }
 
-    /// Replaces all values of this name. `null` gives none, and an array several.
+    /// Replaces all values of this name. `null` removes them, and an array sets several.
     fn set_user_property(&mut self, name: &str, value: &Value) -> Result<(), &'static str> {
         let values = match value {
             Value::Undefined => return Ok(()),
             Value::Null => &[],
             Value::Array(items) if items.len() > USER_PROPERTIES_MAX => {
-                return Err("of at most 64 values for each name");
+                return Err("limited to 64 values for each name");
             }
             Value::Array(items) => &items[..],
             one => std::slice::from_ref(one),
         };
         if is_mark(name) {
-            return Err("without schema-failure and original-topic");
+            return Err("free of the reserved names schema-failure and original-topic");
         }
         self.user_properties.retain(|(other, _)| other != name);
         for value in values {

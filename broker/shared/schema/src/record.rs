@@ -1,7 +1,7 @@
-//! The record of a schema.
+//! The catalogue record of a schema.
 //!
-//! It is valid without a look at its definitions. So a broker can still read a schema that it can't
-//! compile, and refuse the messages of its topics.
+//! Its validity does not depend on the definitions, so a broker can still read a schema that it
+//! cannot compile, and reject messages on its topics.
 
 use broker_config::SchemaSpec;
 use broker_records::Kind;

@@ -1,4 +1,4 @@
-//! One schema, compiled.
+//! Compiles a schema spec, and validates payloads against its versions.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::{avro, json, protobuf, sparkplug};
 #[derive(Debug)]
 pub struct Schema {
     spec: SchemaSpec,
-    /// From the highest number down.
+    /// In descending version order.
     pub(crate) versions: Vec<Version>,
     pub(crate) transform: Option<Transform>,
     pub(crate) diversion: Option<Diversion>,
@@ -31,13 +31,13 @@ pub(crate) struct Version {
     pub(crate) format: Box<dyn Format>,
 }
 
-/// A key of a schema that must change.
+/// An error in one key of a schema spec.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {mistake}")]
 pub struct SchemaError {
     /// The key, such as `versions[0].json_schema` or `transform`.
     pub path: KeyPath,
-    /// What is wrong. Its place is one in that key's text.
+    /// The error. Its position is relative to that key's text.
     pub mistake: Mistake,
 }
 
@@ -52,7 +52,7 @@ impl SchemaError {
         Self { path: path.into(), mistake: Mistake { place, message } }
     }
 
-    /// The error of the `[[schema]]` with this name.
+    /// Attributes the error to the `[[schema]]` with this name.
     #[must_use]
     pub fn of(self, name: &str) -> EntryError {
         broker_config::Mistake::new(self.path, self.mistake).of("schema", name)
@@ -60,11 +60,11 @@ impl SchemaError {
 }
 
 impl Schema {
-    /// Checks the keys, and compiles the definitions, the SQL and the template. Its files must be read
-    /// already. [`Self::compatibility`] compares the versions.
+    /// Validates the spec, and compiles the definitions, SQL and template. Files must already be
+    /// inlined. [`Self::compatibility`] compares the versions.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// The first invalid key.
     pub fn compile(spec: &SchemaSpec) -> Result<Self, SchemaError> {
         spec.validate()
             .map_err(|error| SchemaError::new(error.mistake.path, error.mistake.cause))?;
@@ -81,13 +81,13 @@ impl Schema {
         Ok(Self { spec: spec.clone(), versions, transform, diversion, problem: None })
     }
 
-    /// Stands in for a schema that can't be compiled. It refuses every message of its topics.
+    /// A placeholder for a schema that does not compile. It rejects all messages on its topics.
     pub fn broken(spec: &SchemaSpec, why: impl fmt::Display) -> Self {
         let (spec, problem) = (spec.clone(), Some(why.to_string()));
         Self { spec, versions: Vec::new(), transform: None, diversion: None, problem }
     }
 
-    /// What it was made from.
+    /// The spec that was compiled.
     pub fn spec(&self) -> &SchemaSpec {
         &self.spec
     }
@@ -97,12 +97,12 @@ impl Schema {
         &self.spec.name
     }
 
-    /// Why it is [broken](Self::broken).
+    /// The compile error, if the schema is [broken](Self::broken).
     pub fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
 
-    /// The schemas that its transformation names by a constant.
+    /// The schemas that the transformation references by a constant name.
     pub fn named_schemas(&self) -> &[String] {
         self.transform.as_ref().and_then(Transform::schemas).unwrap_or_default()
     }
@@ -115,11 +115,11 @@ impl Schema {
         all.collect()
     }
 
-    /// The highest active version that a payload fits; `None` if the schema has no versions. It looks
-    /// neither at the schema's topics nor at its transformation.
+    /// The highest active version that a payload matches; `None` if the schema has no versions.
+    /// Ignores the schema's topics and transformation.
     ///
     /// # Errors
-    /// Why it fits none.
+    /// No version matches.
     pub fn check(&self, topic: &str, payload: &[u8]) -> Result<Option<u32>, Misfit> {
         self.fit(topic, payload, &Meter::for_gate(payload.len())).map(|fit| fit.map(|it| it.number))
     }
@@ -134,7 +134,7 @@ impl Schema {
         if self.problem.is_some() {
             return Err(Misfit::new("", "can't be checked: this broker can't compile the schema"));
         }
-        // The message of an older version needs no reason why it fails the newer ones.
+        // If an older version matches, there is no need to build errors for the newer ones.
         if self.active().nth(1).is_some()
             && let Some(version) = self.active().find(|it| it.format.fits(topic, payload, meter))
         {
@@ -152,7 +152,7 @@ impl Schema {
         self.versions.iter().find(|version| version.number == number)
     }
 
-    /// What becomes of a message that fails.
+    /// The action for a message that fails validation.
     pub(crate) fn action(&self) -> FailureAction {
         if self.problem.is_some() { FailureAction::Refuse } else { self.spec.on_failure.action }
     }
@@ -160,7 +160,8 @@ impl Schema {
 
 /// The first version for which `attempt` succeeds; `None` if there are no versions.
 ///
-/// The misfit is that of the version whose check came furthest, since the device probably meant that one.
+/// The error comes from the version whose validation got furthest, which is probably the intended
+/// one.
 #[inline]
 pub(crate) fn first_fit<'v, T>(
     versions: impl Iterator<Item = &'v Version>,
@@ -185,7 +186,8 @@ fn compile(version: &SchemaVersion) -> Result<Box<dyn Format>, Mistake> {
     let SchemaVersion { json_schema, protobuf, avro, sparkplug_b, .. } = version;
     let texts = json_schema.iter().chain(avro).map(|text| &text.file);
     if texts.chain(protobuf.iter().map(|protobuf| &protobuf.file)).any(Option::is_some) {
-        let message = "give the definition itself: only broker.toml can name a file".to_owned();
+        let message =
+            "specify the definition inline: only broker.toml can refer to a file".to_owned();
         return Err(Mistake { place: None, message });
     }
     match (json_schema, protobuf, avro) {
@@ -217,7 +219,7 @@ pub fn format_of(version: &SchemaVersion) -> SchemaFormat {
     }
 }
 
-/// A format as people write it.
+/// The display name of a format.
 pub const fn format_name(format: SchemaFormat) -> &'static str {
     match format {
         SchemaFormat::JsonSchema => "JSON Schema",

@@ -1,4 +1,4 @@
-//! All schemas of a broker, and which of them cover a topic.
+//! A broker's set of schemas, with lookup by topic.
 
 use std::sync::Arc;
 
@@ -21,12 +21,12 @@ struct Set {
 }
 
 impl Schemas {
-    /// Of several schemas with one name, it keeps the first.
+    /// Creates the set. If names are duplicated, the first schema wins.
     pub fn new(schemas: impl IntoIterator<Item = Arc<Schema>>) -> Self {
         Self::with_births(schemas, None)
     }
 
-    /// As [`Self::new`]. Decoded Sparkplug metrics get the names of their aliases from `births`.
+    /// As [`Self::new`], but resolves Sparkplug metric aliases from `births`.
     pub fn with_births(
         schemas: impl IntoIterator<Item = Arc<Schema>>,
         births: Option<Arc<dyn Births>>,
@@ -50,13 +50,13 @@ impl Schemas {
         Self(Arc::new(Set { all, filters, births }))
     }
 
-    /// Only a broker that is Sparkplug Aware for a topic can trust what is retained as its birth.
+    /// A retained birth can be trusted only if the broker is Sparkplug Aware for the topic.
     pub(crate) fn births_of(&self, topic: &str) -> Option<&dyn Births> {
         let is_aware = |position: &usize| sparkplug::is_aware(self.all()[*position].spec());
         self.0.births.as_deref().filter(|_| self.covering(topic).iter().any(is_aware))
     }
 
-    /// All of them. A [`crate::Judgement`] names a schema by its position here.
+    /// All schemas. A [`crate::Judgement`] refers to them by index in this slice.
     #[inline]
     pub fn all(&self) -> &[Arc<Schema>] {
         &self.0.all
@@ -72,12 +72,12 @@ impl Schemas {
         self.all().get(self.position(name)?)
     }
 
-    /// Whether any of them has a topic filter.
+    /// Whether any schema has a topic filter.
     pub fn has_topics(&self) -> bool {
         !self.0.filters.is_empty()
     }
 
-    /// The checks of a topic, if it has any. They don't change, so a route can keep them.
+    /// The checks for a topic, if any. They are immutable, so a route can cache them.
     #[inline]
     pub fn for_topic(&self, topic: &str) -> Option<Checks> {
         let positions = self.covering(topic);

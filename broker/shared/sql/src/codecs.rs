@@ -1,27 +1,27 @@
-//! What the functions `schema_decode`, `schema_encode` and `schema_check` ask of the schemas.
+//! The schema interface used by `schema_decode`, `schema_encode` and `schema_check`.
 
 use std::fmt;
 
 use crate::{EvalError, Meter, Value};
 
-/// The schemas of a broker. An error quotes no payload.
+/// Access to a broker's schemas. Errors never quote the payload.
 pub trait Codecs: fmt::Debug + Sync {
-    /// Reads a payload.
+    /// Decodes a payload.
     ///
     /// # Errors
-    /// There is no such schema, the payload doesn't fit it, or the meter refuses.
+    /// The schema is unknown, the payload is invalid, or the budget is exceeded.
     fn decode(&self, coding: &Coding, payload: &[u8]) -> Result<Value, EvalError>;
 
-    /// Writes a payload.
+    /// Encodes a payload.
     ///
     /// # Errors
-    /// There is no such schema, the value doesn't fit it, or the meter refuses.
+    /// The schema is unknown, the value is invalid, or the budget is exceeded.
     fn encode(&self, coding: &Coding, value: &Value) -> Result<Vec<u8>, EvalError>;
 
-    /// Whether a string or binary data fits as a payload, or another value could be written as one.
+    /// Whether a string or binary value is a valid payload, or another value can be encoded.
     ///
     /// # Errors
-    /// There is no such schema, or the meter refuses.
+    /// The schema is unknown, or the budget is exceeded.
     fn check(&self, coding: &Coding, value: &Value) -> Result<bool, EvalError>;
 
     /// The Sparkplug births, if the broker keeps them for this topic.
@@ -30,15 +30,15 @@ pub trait Codecs: fmt::Debug + Sync {
     }
 }
 
-/// One call of such a function.
+/// The arguments of a schema function call.
 #[derive(Clone, Copy, Debug)]
 pub struct Coding<'a> {
     /// The schema's name.
     pub schema: &'a str,
-    /// The name of a Protobuf message, in place of the schema's own.
+    /// A Protobuf message type that overrides the schema's default.
     pub message: Option<&'a str>,
     /// The topic of the message that the statement reads.
     pub topic: &'a str,
-    /// Pays for the work.
+    /// The meter to charge.
     pub meter: &'a Meter,
 }

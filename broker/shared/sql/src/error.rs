@@ -1,21 +1,21 @@
-//! What goes wrong when a rule is checked, and when it runs.
+//! Compile-time and run-time errors of rules.
 
 use broker_redact::Sensitive;
 
-/// A mistake in a statement or a template.
+/// An error in a statement or template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {message}")]
 pub struct SyntaxError {
-    /// The line, from 1.
+    /// The 1-based line.
     pub line: usize,
-    /// The character in that line, from 1.
+    /// The 1-based column, in characters.
     pub column: usize,
-    /// What is wrong, and what to change.
+    /// The problem and its fix.
     pub message: String,
 }
 
 impl SyntaxError {
-    /// The mistake at byte `offset` of `source`.
+    /// Creates an error at byte `offset` of `source`.
     pub(crate) fn at(source: &str, offset: usize, message: impl Into<String>) -> Self {
         let before = source.get(..offset).unwrap_or(source).trim_start_matches('\u{feff}');
         Self {
@@ -26,22 +26,22 @@ impl SyntaxError {
     }
 }
 
-/// Why a rule can't process one message. It displays without any part of the message.
+/// An error evaluating a rule for one message. `Display` omits all message content.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct EvalError {
     message: Sensitive,
-    /// Whether the meter has refused the work. Such an error is never ignored.
+    /// Whether the budget was exceeded. Such an error is never ignored.
     pub(crate) is_of_meter: bool,
 }
 
 impl EvalError {
-    /// An error that says `message`.
+    /// Creates an error with this message.
     pub fn new(message: impl Into<Sensitive>) -> Self {
         Self { message: message.into(), is_of_meter: false }
     }
 
-    /// What it says. The full form may name a key of the payload.
+    /// The error message. The unredacted form may contain a payload key.
     pub const fn message(&self) -> &Sensitive {
         &self.message
     }
@@ -63,7 +63,7 @@ pub(crate) fn fail<T>(message: impl Into<Sensitive>) -> Result<T> {
     Err(EvalError::new(message))
 }
 
-/// The start of a text that a message quotes.
+/// Truncates text for quoting in an error.
 pub(crate) fn brief(text: &str) -> &str {
     &text[..text.floor_char_boundary(120)]
 }

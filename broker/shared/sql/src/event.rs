@@ -1,13 +1,13 @@
-//! The events that `FROM` can name, and their fields.
+//! The broker events that `FROM` can select, and their fields.
 
 use crate::input::COMMON_FIELDS;
 
-/// Something that happens in a broker.
+/// A broker event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A client has connected.
     Connected,
-    /// A connection has ended.
+    /// A connection has closed.
     Disconnected,
     /// A CONNECT was accepted or refused.
     Connack,
@@ -15,15 +15,15 @@ pub enum Event {
     Subscribed,
     /// A session has unsubscribed.
     Unsubscribed,
-    /// A message has reached no session.
+    /// A message was not delivered to any session.
     Dropped,
     /// One session's copy of a message was dropped, or has expired.
     DeliveryDropped,
-    /// A message or a connection has failed a schema.
+    /// A message or connection failed schema validation.
     SchemaFailed,
-    /// Retention has removed messages that a reader of a stream had not read.
+    /// Retention removed messages that a stream reader had not yet read.
     StreamOvertaken,
-    /// A group has given up on a message of a stream.
+    /// A consumer group stopped retrying a stream message.
     StreamGivenUp,
 }
 
@@ -42,7 +42,7 @@ impl Event {
         Self::StreamGivenUp,
     ];
 
-    /// The topic on which the broker hands it to rules.
+    /// The topic on which rules receive the event.
     pub fn topic(self) -> &'static str {
         self.topics()[0]
     }
@@ -78,7 +78,7 @@ impl Event {
         self.topic().trim_start_matches("$events/").replacen('_', ".", 1)
     }
 
-    /// The fields that a rule may name. They are EMQX's; those that the broker lacks are missing.
+    /// The fields that a rule may use, as in EMQX. Unsupported fields have no value.
     pub fn fields(self) -> impl Iterator<Item = &'static str> {
         const CLIENT: &str = "clientid username peerhost peername sockname mountpoint client_attrs";
         const CONNECT: &str =

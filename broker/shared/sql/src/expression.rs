@@ -1,4 +1,4 @@
-//! Expressions whose names are resolved, and their evaluation.
+//! The resolved expression tree and its evaluation.
 
 use crate::Value;
 use crate::error::{Result, fail};
@@ -8,16 +8,16 @@ use crate::limits::ROWS_MAX;
 use crate::operator::{Numbers, Operator, alike};
 use crate::path::{Step, position};
 
-/// Chains are lists and not trees, so only the nesting that the parser limits uses the stack.
+/// Chains are flat lists, so only nesting, which the parser limits, uses the stack.
 #[derive(Debug)]
 pub(crate) enum Expression {
     Constant(Value),
     /// A field of the message.
     Field(Box<str>),
-    /// A path into what the statement has selected so far.
+    /// A path into the columns selected so far.
     Selected(Place, Vec<Step>),
     Access(Box<Self>, Vec<Access>),
-    /// A name with several meanings: the first that has a value.
+    /// An ambiguous name: the first candidate with a value wins.
     First(Vec<Self>),
     Array(Vec<Self>),
     Range(Box<[Self; 2]>),
@@ -39,7 +39,7 @@ pub(crate) enum Access {
     Slice([Expression; 2]),
 }
 
-/// Where an alias has its value.
+/// Where an alias's value is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     /// The map of the columns after `SELECT` or `FOREACH`.
@@ -50,7 +50,7 @@ pub(crate) enum Place {
     Do,
 }
 
-/// What the names in an expression stand for.
+/// The name bindings for evaluating an expression.
 pub(crate) struct Scope<'a> {
     pub(crate) input: Input<'a>,
     /// A value for each [`Place`].

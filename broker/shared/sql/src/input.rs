@@ -1,4 +1,4 @@
-//! A message or an event, and the fields that a statement reads from it.
+//! Statement input: a message or event, and its fields.
 
 use core::net::SocketAddr;
 use std::cell::Cell;
@@ -16,7 +16,7 @@ use crate::{Codecs, Event, Map, Reading, Value};
 /// A published message. An event is a message on its topic, with its fields as a JSON object.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Message<'a> {
-    /// Its number in the cluster.
+    /// The cluster-wide message ID.
     pub id: i64,
     /// The topic name.
     pub topic: &'a str,
@@ -26,9 +26,9 @@ pub struct Message<'a> {
     pub qos: u8,
     /// The RETAIN flag that it was published with.
     pub retain: bool,
-    /// The publisher's client identifier.
+    /// The publisher's client ID.
     pub client_id: &'a str,
-    /// The publisher's user name.
+    /// The publisher's username.
     pub username: Option<&'a str>,
     /// The publisher's address.
     pub peer: Option<SocketAddr>,
@@ -36,7 +36,7 @@ pub struct Message<'a> {
     pub received_ms: i64,
     /// That broker's name.
     pub node: &'a str,
-    /// That broker's random identity. A restore gives it a new one.
+    /// That broker's random node ID, which changes on restore.
     pub node_id: u64,
     /// Its MQTT 5.0 properties.
     pub properties: Properties<'a>,
@@ -59,16 +59,16 @@ pub struct Properties<'a> {
     pub payload_format: Option<u8>,
 }
 
-/// What a statement knows besides the message.
+/// The evaluation context of a statement.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Context<'a> {
     /// The rule's name.
     pub rule: &'a str,
     /// The time, in nanoseconds since 1970.
     pub now_ns: i64,
-    /// Random bits. They are hashed with the rule and the message's number, so one draw is enough.
+    /// A random seed. It is hashed with the rule and message ID, so it can be reused.
     pub seed: u128,
-    /// The schemas that its functions can name.
+    /// The schemas available to SQL functions.
     pub schemas: Option<&'a dyn Codecs>,
 }
 
@@ -89,7 +89,7 @@ pub(crate) const MESSAGE_FIELDS: [&str; 11] = [
     "client_attrs",
 ];
 
-/// One message while a statement runs. A field costs nothing until it is read.
+/// The message being evaluated. Fields are computed lazily.
 pub(crate) struct Input<'a> {
     pub(crate) message: &'a Message<'a>,
     event: Option<(Event, Arc<Map>)>,
@@ -119,7 +119,7 @@ impl<'a> Input<'a> {
         Walker { reading: self.reading, meter: &self.meter }
     }
 
-    /// The fields that `*` selects, with the members of `over` in place of their namesakes.
+    /// The fields that `*` selects, overridden by the members of `over`.
     pub(crate) fn all(&self, over: &Value) -> Result<Value> {
         let (meter, mut map) = (&self.meter, Map::new());
         let mut add = |name| match self.field(name)? {

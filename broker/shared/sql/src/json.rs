@@ -1,7 +1,7 @@
-//! JSON that keeps every digit of its numbers.
+//! A JSON parser and writer that preserve number precision.
 //!
-//! `serde_json` rounds numbers beyond 64 bits. Its feature against that would change every other
-//! crate of the workspace, so it only unescapes strings here.
+//! `serde_json` rounds numbers beyond 64 bits, and its `arbitrary_precision` feature would affect
+//! the whole workspace. So it is used only to unescape strings.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::limits::DEPTH_MAX;
 use crate::meter::{Buffer, Meter};
 use crate::{Map, Value, number};
 
-/// The longest number that is no [`Value::Big`].
+/// Maximum length of a number other than a [`Value::Big`].
 const NUMBER_BYTES_MAX: usize = 24;
 
 pub(crate) fn read(json: &[u8], meter: &Meter) -> Result<Value> {
@@ -183,7 +183,7 @@ pub(crate) fn write_plain(value: &Value, out: &mut Buffer) -> Result<()> {
     }
 }
 
-/// Writes a value between the quotes of a string.
+/// Writes a value inside a JSON string literal.
 pub(crate) fn write_in_string(value: &Value, out: &mut Buffer) -> Result<()> {
     match value {
         Value::Text(text) => escape(text.as_bytes(), out),

@@ -1,8 +1,8 @@
-//! The SQL of rules, its functions, and templates.
+//! The rule SQL engine, its functions, and templates.
 //!
-//! [`Query::parse`] checks a statement in EMQX's dialect. [`Query::run`] turns a [`Message`] into
-//! [`Row`]s, and a [`Template`] turns a row into text. The time and random bits come in a
-//! [`Context`]. `docs/reference/rule-sql.md` describes the language.
+//! [`Query::parse`] compiles a statement in EMQX's dialect. [`Query::run`] turns a [`Message`] into
+//! [`Row`]s, and a [`Template`] renders a row as text. A [`Context`] supplies time and randomness.
+//! `docs/reference/rule-sql.md` describes the language.
 
 mod codecs;
 mod error;

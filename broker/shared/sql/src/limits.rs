@@ -1,17 +1,17 @@
-//! The bounds on a statement and on single values. `meter` bounds the work for a message.
+//! Size limits for statements and values. `meter` limits the work per message.
 
 use crate::error::{Result, fail};
 
-/// The longest statement or template.
+/// Maximum length of a statement or template.
 pub(crate) const SOURCE_BYTES_MAX: usize = 64 << 10;
-/// The deepest nesting of expressions, paths and values.
+/// Maximum nesting of expressions, paths and values.
 pub(crate) const DEPTH_MAX: usize = 64;
-/// The most elements of the array of a `FOREACH`.
+/// Maximum length of a `FOREACH` array.
 pub(crate) const ROWS_MAX: usize = 10_000;
-/// The longest string that a function makes by repeating or decompressing.
+/// Maximum length of a string produced by repetition or decompression.
 const TEXT_BYTES_MAX: usize = 16 << 20;
 
-/// Refuses a string of `bytes` before it is made, if it is too long.
+/// Checks a string's length before it is allocated.
 pub(crate) fn check_length(bytes: usize) -> Result<()> {
     if bytes > TEXT_BYTES_MAX {
         return fail(format!("the result is longer than {} MiB", TEXT_BYTES_MAX >> 20));

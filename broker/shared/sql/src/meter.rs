@@ -1,8 +1,8 @@
-//! Counts the memory and the steps that a message causes, before they are taken.
+//! Per-message memory and CPU budgets, charged before the work is done.
 //!
-//! Whatever grows with a message is made through the meter. Values stay paid until the message is
-//! done, and only buffers give their memory back. A step is at most about 10 ns of an optimised
-//! build: a byte that is read, or a value that is visited.
+//! Every allocation that grows with a message is metered. Values stay charged until the message is
+//! processed; only buffers release memory. A step is at most about 10 ns in an optimised build: one
+//! byte read, or one value visited.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -12,55 +12,55 @@ use crate::error::{Result, fail};
 use crate::limits::DEPTH_MAX;
 use crate::{EvalError, Map, Value};
 
-/// The memory that all rules together may take for one message.
+/// The memory budget per message, shared by all rules.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// The steps that all rules together may take for one message.
+/// The step budget per message, shared by all rules.
 pub const MESSAGE_STEPS_MAX: usize = 64_000_000;
 
-/// The steps that all schemas of a message get, beside some for each byte of its payload.
+/// The base step budget for a message's schemas. Each payload byte adds to it.
 const GATE_STEPS_LEAST: usize = 1_000_000;
 const GATE_STEPS_OF_BYTE: usize = 16;
-/// They run on a worker, whose other connections wait meanwhile.
+/// Capped because validation blocks the worker's other connections.
 const GATE_STEPS_MAX: usize = 4_000_000;
 
-/// The part of the memory that a parsed payload may take.
+/// The share of the memory budget for the parsed payload.
 const PARSED_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
-/// The most memory for a byte of JSON. Nested brackets take it.
+/// Worst-case memory per byte of JSON, reached with nested brackets.
 const PARSED_GROWTH: usize = 96;
-/// The part of the memory for what is small and not counted, such as the texts of errors.
+/// Memory reserved for small unmetered allocations, such as error messages.
 const UNCOUNTED_BYTES: usize = 2 << 20;
-/// What a rule may take however many share the message, beside some copies of the payload.
+/// A rule's minimum share, in addition to a few copies of the payload.
 const RULE_LEAST: usize = 1 << 20;
-/// What an allocation takes beyond its content: the counts of an `Arc`, and rounding.
+/// Overhead per allocation: `Arc` reference counts, and rounding.
 const ALLOCATION_BYTES: usize = 32;
-/// A place in a map: hash, key, value and index.
+/// The size of a map entry: hash, key, value and index.
 const ENTRY_BYTES: usize = size_of::<(u64, Arc<str>, Value)>() + 20;
 
-/// The memory that is set aside to parse a payload of this length.
+/// The memory reserved for parsing a payload of this length.
 pub(crate) fn parsed_bytes_max(payload_bytes: usize) -> usize {
     PARSED_BYTES_MAX.min(payload_bytes.saturating_add(16).saturating_mul(PARSED_GROWTH))
 }
 
-/// The memory that is left for the rules beside the payload, and the share of one of `readers`.
+/// The memory left for rules after the payload, and the share of each of `readers`.
 fn rule_bytes(payload_bytes: usize, readers: usize) -> (usize, usize) {
     let apart = parsed_bytes_max(payload_bytes) + 3 * payload_bytes + UNCOUNTED_BYTES;
     let all = MESSAGE_BYTES_MAX.saturating_sub(apart);
     (all, (all / readers).max(RULE_LEAST + 4 * payload_bytes))
 }
 
-/// How many of `readers` rules have room for their shares at the same time.
+/// How many of `readers` rules fit in the memory budget concurrently.
 pub(crate) fn rules_at_once(payload_bytes: usize, readers: usize) -> usize {
     let (all, share) = rule_bytes(payload_bytes, readers);
     (all / share).max(1)
 }
 
-/// The memory and the steps that are left.
+/// The remaining memory and step budget.
 #[derive(Clone, Debug)]
 pub struct Meter {
     bytes: Cell<usize>,
     steps: Cell<usize>,
     has_refused: Cell<bool>,
-    /// How many rules share the message. It is 0 for the message's schemas.
+    /// How many rules share the message; 0 for schema validation.
     readers: usize,
 }
 
@@ -74,12 +74,12 @@ impl Meter {
         }
     }
 
-    /// For values that are paid for already.
+    /// A meter for values that are already charged.
     pub(crate) const fn unlimited() -> Self {
         Self::new(usize::MAX / 2, usize::MAX, 1)
     }
 
-    /// For the one parsing of a payload, whose time is bounded by its length.
+    /// A meter for parsing a payload once. The payload length bounds the time.
     pub(crate) fn for_payload(payload_bytes: usize) -> Self {
         Self::new(parsed_bytes_max(payload_bytes), usize::MAX, 1)
     }
@@ -90,25 +90,25 @@ impl Meter {
         Self::new(rule_bytes(payload_bytes, readers).1, steps, readers)
     }
 
-    /// For all schemas and transformations of a message with such a payload.
+    /// A meter for all schemas and transformations of a message with this payload size.
     #[inline]
     pub fn for_gate(payload_bytes: usize) -> Self {
         let steps = GATE_STEPS_LEAST + GATE_STEPS_OF_BYTE * payload_bytes;
         Self::new(PARSED_BYTES_MAX, steps.min(GATE_STEPS_MAX), 0)
     }
 
-    /// The steps that are left.
+    /// The remaining steps.
     #[inline]
     pub fn steps_left(&self) -> usize {
         self.steps.get()
     }
 
-    /// Whether it has refused any work. A failure may then say nothing about the payload.
+    /// Whether the budget was ever exceeded. A failure then need not mean an invalid payload.
     pub fn has_refused(&self) -> bool {
         self.has_refused.get()
     }
 
-    /// Pays for `work`, which needs to own its meter.
+    /// Runs `work` with an owned copy of the meter, and applies its charges.
     pub(crate) fn lend<T>(&self, work: impl FnOnce(Rc<Self>) -> T) -> T {
         let lent = Rc::new(self.clone());
         let result = work(Rc::clone(&lent));
@@ -124,16 +124,17 @@ impl Meter {
         let (others, advice) = match self.readers {
             0 => return Err(EvalError::of_meter(format!("it needs too {what}"))),
             1 => (String::new(), ""),
-            count => {
-                (format!(", which {count} rules share"), ", or let fewer rules read its topic")
-            }
+            count => (
+                format!(", which {count} rules share"),
+                ", or reduce the number of rules on its topic",
+            ),
         };
         Err(EvalError::of_meter(format!(
             "the rule needs too {what} for this message ({all}{others}); simplify it{advice}"
         )))
     }
 
-    /// Pays for so many steps.
+    /// Charges `count` steps.
     #[inline]
     pub fn step(&self, count: usize) -> Result<()> {
         let Some(left) = self.steps.get().checked_sub(count) else {
@@ -145,44 +146,44 @@ impl Meter {
 
     #[cold]
     fn out_of_steps(&self) -> Result<()> {
-        self.exceeded("many steps", &format!("{MESSAGE_STEPS_MAX} in all"))
+        self.exceeded("many steps", &format!("{MESSAGE_STEPS_MAX} in total"))
     }
 
-    /// Checks that there is room for memory that is freed at once.
+    /// Checks that a temporary allocation fits the budget.
     pub fn afford(&self, bytes: usize) -> Result<()> {
         if bytes > self.bytes.get() {
             return self
-                .exceeded("much memory", &format!("{} MiB in all", MESSAGE_BYTES_MAX >> 20));
+                .exceeded("much memory", &format!("{} MiB in total", MESSAGE_BYTES_MAX >> 20));
         }
         Ok(())
     }
 
-    /// Takes memory until it is [released](Self::release), or the message is done.
+    /// Charges memory until it is [released](Self::release), or the message is processed.
     pub fn hold(&self, bytes: usize) -> Result<()> {
         self.afford(bytes)?;
         self.bytes.set(self.bytes.get() - bytes);
         Ok(())
     }
 
-    /// Gives back memory that was [held](Self::hold).
+    /// Releases memory that was [held](Self::hold).
     pub fn release(&self, bytes: usize) {
         self.bytes.set(self.bytes.get() + bytes);
     }
 
-    /// Pays for one allocation, and for filling it.
+    /// Charges for one allocation, and for filling it.
     pub fn allocate(&self, bytes: usize) -> Result<()> {
         self.hold(bytes.saturating_add(ALLOCATION_BYTES))?;
         self.step(4 + bytes / 8)
     }
 
-    /// Pays for a larger allocation in place of one. Both exist for a moment.
+    /// Charges for a reallocation. The old and new allocations briefly coexist.
     fn grow(&self, before: usize, after: usize) -> Result<()> {
         self.allocate(after)?;
         self.release(before);
         Ok(())
     }
 
-    /// Pays for the outermost allocation of a value, which may be a copy.
+    /// Charges for the outermost allocation of a value, which may be a copy.
     pub(crate) fn outermost(&self, value: &Value) -> Result<()> {
         match value {
             Value::Array(items) => self.allocate(64 + items.capacity() * size_of::<Value>()),
@@ -192,23 +193,23 @@ impl Meter {
         }
     }
 
-    /// Pays for a value that was just made, if it is small or there was room for it.
+    /// Charges for a new value, which must be small or already checked against the budget.
     pub fn made(&self, value: impl Into<Value>) -> Result<Value> {
         let value = value.into();
         self.outermost(&value).map(|()| value)
     }
 
-    /// A string, or binary data.
+    /// Allocates a string or binary value.
     pub fn text(&self, bytes: &[u8]) -> Result<Value> {
         self.allocate(bytes.len()).map(|()| bytes.into())
     }
 
-    /// The key of a member.
+    /// Allocates a map key.
     pub fn key(&self, key: &str) -> Result<Arc<str>> {
         self.allocate(key.len()).map(|()| key.into())
     }
 
-    /// Makes room for so many elements in all.
+    /// Reserves capacity for `length` elements in total.
     pub fn reserve<T>(&self, items: &mut Vec<T>, length: usize) -> Result<()> {
         let before = items.capacity();
         if length > before {
@@ -226,7 +227,7 @@ impl Meter {
         self.step(2)
     }
 
-    /// The member of a map, which is added if it is missing.
+    /// Returns a map entry, inserting it if it is missing.
     pub fn entry<'a>(&self, map: &'a mut Map, key: Arc<str>) -> Result<&'a mut Value> {
         let before = map.capacity();
         if map.len() == before {
@@ -236,12 +237,12 @@ impl Meter {
         Ok(map.entry(key).or_default())
     }
 
-    /// Wraps elements or members that were added through the meter.
+    /// Wraps elements or members that are already charged.
     pub fn wrap<T: Into<Value>>(&self, filled: T) -> Result<Value> {
         self.allocate(size_of::<T>()).map(|()| filled.into())
     }
 
-    /// An array of values that are paid for.
+    /// Builds an array of values that are already charged.
     pub fn array(&self, items: impl IntoIterator<Item = Result<Value>>) -> Result<Value> {
         let (items, mut all) = (items.into_iter(), Vec::new());
         self.reserve(&mut all, items.size_hint().0)?;
@@ -251,7 +252,7 @@ impl Meter {
         self.wrap(all)
     }
 
-    /// A map of those `members` that are there. Their values are paid for.
+    /// Builds a map of the `members` that are present. Their values are already charged.
     pub fn object<'a>(
         &self,
         members: impl IntoIterator<Item = (&'a str, Result<Value>)>,
@@ -266,13 +267,13 @@ impl Meter {
         self.wrap(map)
     }
 
-    /// Pays for reading a value to its full depth, and refuses one that is nested too deeply.
-    /// Gives the memory that it would take if it shared nothing.
+    /// Charges for a full traversal of a value, and rejects excessive nesting. Returns the size of
+    /// a deep copy.
     pub fn weigh(&self, value: &Value) -> Result<usize> {
         self.weigh_at(value, 0)
     }
 
-    /// As [`Self::weigh`], for a value that is passed on.
+    /// As [`Self::weigh`], but returns the value.
     pub(crate) fn read(&self, value: Value) -> Result<Value> {
         self.weigh(&value).map(|_| value)
     }
@@ -300,16 +301,16 @@ impl Meter {
     }
 }
 
-/// Bytes that pay for their growth, and give the memory back at their end.
+/// A byte buffer that charges the meter as it grows, and releases the memory on drop.
 pub(crate) struct Buffer<'a> {
-    /// Whoever writes to them directly calls [`Self::reserve`] first.
+    /// Call [`Self::reserve`] before writing directly.
     pub(crate) bytes: Vec<u8>,
     paid: usize,
     pub(crate) meter: &'a Meter,
 }
 
 impl Buffer<'_> {
-    /// Pays for writing so many more bytes.
+    /// Charges for writing `more` bytes.
     pub(crate) fn reserve(&mut self, more: usize) -> Result<()> {
         let length = self.bytes.len().saturating_add(more);
         if length > self.paid {
@@ -327,12 +328,12 @@ impl Buffer<'_> {
         Ok(())
     }
 
-    /// A copy as a value, for which the caller pays.
+    /// Copies the bytes into a value, for which the caller must charge.
     pub(crate) fn to_value(&self) -> Result<Value> {
         self.meter.afford(self.bytes.len()).map(|()| self.bytes.as_slice().into())
     }
 
-    /// The bytes, which stay paid. There is room for one copy of them.
+    /// Returns the bytes, which stay charged. The budget still allows one copy of them.
     pub(crate) fn keep(mut self) -> Result<Vec<u8>> {
         self.meter.afford(self.bytes.len())?;
         self.meter.allocate(0)?;

@@ -1,4 +1,4 @@
-//! Reads, converts and compares numbers. An integer is exact, or the operation fails.
+//! Parses, converts and compares numbers. Integer operations are exact, or fail.
 
 use std::cmp::Ordering;
 
@@ -9,7 +9,7 @@ use crate::{EvalError, Value};
 /// Every `f64` can be written with this many significant digits.
 const FLOAT_DIGITS: usize = 17;
 
-/// A number in JSON's syntax.
+/// Parses a number in JSON syntax.
 pub(crate) fn from_json(text: &str) -> Option<Value> {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let unsigned = text.strip_prefix('-').unwrap_or(text);
@@ -27,7 +27,7 @@ pub(crate) fn from_json(text: &str) -> Option<Value> {
     Some(if fits { Value::Float(float) } else { Value::Big(text.into()) })
 }
 
-/// A number as people write it: also with spaces around it, a plus sign or leading zeros.
+/// Parses a number leniently, allowing surrounding spaces, a plus sign and leading zeros.
 pub(crate) fn from_text(text: &str) -> Option<Value> {
     let text = text.trim();
     let sign = if text.starts_with('-') { "-" } else { "" };
@@ -72,9 +72,9 @@ pub(crate) fn approximate(value: &Value) -> Option<f64> {
     }
 }
 
-/// The integer that `round` makes of a number.
+/// Rounds a number to an integer with `round`.
 pub(crate) fn rounded(value: &Value, round: fn(f64) -> f64) -> Result<Value> {
-    // From 2^53 on, a float has lost digits before the point that `Big` still has.
+    // From 2^53, a float loses integer digits that `Big` preserves.
     let limit = 2f64.powi(if matches!(value, Value::Big(_)) { 53 } else { 127 });
     match approximate(value) {
         _ if is_integer(value) => Ok(value.clone()),
@@ -84,7 +84,7 @@ pub(crate) fn rounded(value: &Value, round: fn(f64) -> f64) -> Result<Value> {
     }
 }
 
-/// The order of two numbers, or `None` if one is no number.
+/// Compares two numbers; `None` if either is not a number.
 pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     if let (Value::Int(left), Value::Int(right)) = (left, right) {
         return Some(left.cmp(right));
@@ -93,13 +93,13 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     if rough.is_ne() || !is_integer(left) || !is_integer(right) {
         return Some(rough);
     }
-    // Both round to one float, so they have one sign, and the digits decide.
+    // Both round to the same float, so they have the same sign. Compare the digits.
     let (left, right) = (left.to_json(), right.to_json());
     let magnitude = (left.len(), &left).cmp(&(right.len(), &right));
     Some(if left.starts_with('-') { magnitude.reverse() } else { magnitude })
 }
 
-/// A float with at most `decimals` digits after the point, without needless zeros.
+/// Formats a float with at most `decimals` decimal places, trimming trailing zeros.
 pub(crate) fn with_decimals(float: f64, decimals: usize, meter: &Meter) -> Result<String> {
     pay_for_digits(float, decimals, meter)?;
     let mut text = if decimals < 19 && float.abs() <= 2f64.powi(53) {
@@ -124,7 +124,7 @@ pub(crate) fn with_point(float: f64, digits: &str, decimals: usize) -> String {
     [sign, whole, if decimals == 0 { "" } else { "." }, fraction].concat()
 }
 
-/// A fixed count of digits needs long division, and that is longer for a large exponent.
+/// Charges for fixed-precision formatting, whose long division grows with the exponent.
 pub(crate) fn pay_for_digits(float: f64, decimals: usize, meter: &Meter) -> Result<()> {
     let magnitude = if float == 0.0 { 0 } else { float.abs().log10().abs() as usize };
     meter.step((magnitude + decimals + 4) * (4 + magnitude / 16))

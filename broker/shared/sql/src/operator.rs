@@ -1,4 +1,4 @@
-//! The operators between two values.
+//! SQL binary operators.
 
 use std::cmp::Ordering;
 
@@ -63,7 +63,7 @@ impl Operator {
         }
     }
 
-    /// The operators of arithmetic. Any other one counts as the remainder.
+    /// Applies an arithmetic operator. Any other operator is treated as the remainder.
     pub(crate) fn calculate(self, left: &Value, right: &Value) -> Result<Value> {
         match self {
             Self::Add => calculate(left, right, i128::checked_add, |a, b| a + b),
@@ -105,7 +105,7 @@ fn on_floats(left: &Value, right: &Value, apply: fn(f64, f64) -> f64) -> Result<
     }
 }
 
-/// Writes what `str()` makes of a value.
+/// Writes a value as `str()` formats it.
 pub(crate) fn stringify(value: &Value, out: &mut Buffer) -> Result<()> {
     match value {
         Value::Undefined => out.push("undefined"),
@@ -114,7 +114,7 @@ pub(crate) fn stringify(value: &Value, out: &mut Buffer) -> Result<()> {
     }
 }
 
-/// Strings and long numbers are read, and may be converted.
+/// Charges for reading, and possibly converting, strings and big numbers.
 fn pay_for_comparing(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
     let bytes = left.text_bytes() + right.text_bytes();
     let is_converted = bytes > 0 && left.as_bytes().zip(right.as_bytes()).is_none();
@@ -122,7 +122,7 @@ fn pay_for_comparing(left: &Value, right: &Value, meter: &Meter) -> Result<()> {
     meter.step(if is_converted { 24 } else { 2 } + bytes)
 }
 
-/// The operator `=`. A string is converted if it meets a number, a boolean or `null`.
+/// The `=` operator. A string is coerced when compared with a number, boolean or `null`.
 fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
     match (left, right) {
         (Value::Text(text), word @ (Value::Bool(_) | Value::Null))
@@ -136,7 +136,7 @@ fn equal(left: &Value, right: &Value, meter: &Meter) -> Result<bool> {
     }
 }
 
-/// Whether 5 is 5.0.
+/// Whether 5 equals 5.0.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Numbers {
     /// For `=` and `eq()`.
@@ -145,7 +145,7 @@ pub(crate) enum Numbers {
     ByType,
 }
 
-/// Equality that converts no string.
+/// Equality without string coercion.
 pub(crate) fn alike(left: &Value, right: &Value, numbers: Numbers, meter: &Meter) -> Result<bool> {
     pay_for_comparing(left, right, meter)?;
     let all_alike = |pairs: &mut dyn Iterator<Item = (&Value, Option<&Value>, usize)>| {
@@ -192,8 +192,8 @@ fn compare(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
-/// A missing value is neither less nor greater. Values that have no order are an error, because
-/// `false` would hide the message.
+/// A missing value is unordered. Incomparable values are an error, because `false` would silently
+/// filter out the message.
 fn order(left: &Value, right: &Value) -> Result<Option<Ordering>> {
     match compare(left, right) {
         None if !left.is_null() && !right.is_null() => {

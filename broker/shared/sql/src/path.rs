@@ -10,7 +10,7 @@ use crate::{Map, Reading, Value, json};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Key(Arc<str>),
-    /// From 1; a negative one counts from the end.
+    /// A 1-based index; negative values count from the end.
     Index(i64),
     /// `[0]` in an alias: a new first element.
     Prepend,
@@ -18,7 +18,7 @@ pub(crate) enum Step {
     Append,
 }
 
-/// What a placeholder names: `payload.readings[1]`, or `.` for the whole row.
+/// A placeholder's path: `payload.readings[1]`, or `.` for the whole row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Path(pub(crate) Vec<Step>);
 
@@ -40,7 +40,7 @@ impl Path {
         &self.0[..self.0.iter().take_while(|step| matches!(step, Step::Key(_))).count()]
     }
 
-    /// What a row is sure to have of a column with this name. An index makes an array of one element.
+    /// The path that this column guarantees in a row. An index creates a one-element array.
     pub(crate) fn in_row(&self) -> Self {
         let steps = self.0.iter().map_while(|step| match step {
             Step::Key(_) => Some(step.clone()),
@@ -74,7 +74,7 @@ pub(crate) struct Walker<'a> {
 }
 
 impl Walker<'_> {
-    /// What the JSON in a string says, or the value itself. Only the payload has to be JSON.
+    /// Parses a JSON string, or returns the value unchanged. Only the payload must be JSON.
     pub(crate) fn open(self, value: &Value) -> Result<Value> {
         let Some(bytes) = value.as_bytes() else { return Ok(value.clone()) };
         if let Some(json) = self.reading.json_of(value) {
@@ -103,8 +103,8 @@ impl Walker<'_> {
         child.map_or(Ok(Value::Undefined), |child| self.get(child, rest))
     }
 
-    /// Sets the value at the end of `steps`, and makes the maps and arrays on the way. As in EMQX, an
-    /// index beyond an array changes nothing, and a new array has one element whatever the index.
+    /// Sets the value at `steps`, creating intermediate maps and arrays. As in EMQX, an
+    /// out-of-range index changes nothing, and a new array always has one element.
     pub(crate) fn put(self, mut target: &mut Value, steps: &[Step], value: Value) -> Result<()> {
         for step in steps {
             if target.as_bytes().is_some() {
@@ -117,7 +117,7 @@ impl Walker<'_> {
         Ok(())
     }
 
-    /// A member or an element to change. A shared parent is copied.
+    /// Returns a mutable member or element. A shared parent is copied.
     fn child<'v>(self, parent: &'v mut Value, mut step: &Step) -> Result<Option<&'v mut Value>> {
         match (&*parent, matches!(step, Step::Key(_))) {
             (Value::Map(map), true) if Arc::strong_count(map) == 1 => {}
@@ -147,7 +147,7 @@ impl Walker<'_> {
     }
 }
 
-/// The position from 1 that an index means among `length` elements; 0 is before the first.
+/// Resolves an index to a 1-based position among `length` elements; 0 is before the first.
 pub(crate) fn position(index: i64, length: usize) -> usize {
     let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
     if index < 0 { (length + 1).saturating_sub(distance) } else { distance }

@@ -1,8 +1,8 @@
-//! Regular expressions whose searches pay for what they really read.
+//! Metered regular expressions, charged for the bytes that a search actually reads.
 //!
-//! A search has two passes. A lazy DFA finds where the match ends, a byte at a time, so that the meter
-//! can stop it. Only the text up to there is searched for the start and the groups, by the slower
-//! simulation of the NFA.
+//! A search has two passes. A lazy DFA finds the end of the match byte by byte, so the meter can
+//! abort it. The slower NFA simulation then finds the start and the groups in the text up to that
+//! point.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -16,15 +16,15 @@ use regex_automata::util::syntax;
 use crate::error::{Result, fail};
 use crate::meter::Meter;
 
-/// The longest regular expression.
+/// Maximum length of a regular expression.
 const PATTERN_BYTES_MAX: usize = 4096;
-/// The most memory of its NFA, and of its DFA.
+/// Memory limit for each of the NFA and the DFA.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
-/// The most memory for the positions of its groups during a search.
+/// Memory limit for capture positions during a search.
 const GROUPS_BYTES_MAX: usize = 4 << 20;
-/// The most memory of a class of Unicode while it is compiled.
+/// Worst-case memory for compiling a Unicode class.
 const CLASS_BYTES: usize = 16 << 10;
-/// The steps that add the other case to a class, which may have all characters.
+/// Steps to case-fold a class, which may contain every character.
 const FOLD_STEPS: usize = 512 << 10;
 
 /// A compiled regular expression.
@@ -33,22 +33,22 @@ pub(crate) struct Pattern {
     dfa: DFA,
     groups: PikeVM,
     caches: Mutex<(dfa::Cache, pikevm::Cache)>,
-    /// The steps for a byte, if all states of the NFA are active.
+    /// Steps per byte when all NFA states are active.
     states: usize,
 }
 
-/// What the first pass has found.
+/// The result of the DFA pass.
 enum End {
     None,
     At(usize),
-    /// A DFA can't tell Unicode's word boundaries.
+    /// A DFA cannot handle Unicode word boundaries.
     Unknown,
 }
 
 impl Pattern {
     pub(crate) fn compile(text: &str, syntax: syntax::Config, meter: &Meter) -> Result<Self> {
         if text.len() > PATTERN_BYTES_MAX {
-            return fail(format!("a regular expression has at most {PATTERN_BYTES_MAX} bytes"));
+            return fail(format!("a regular expression must be at most {PATTERN_BYTES_MAX} bytes"));
         }
         pay_for_parsing(text, syntax, meter)?;
         let limits = thompson::Config::new().utf8(false).nfa_size_limit(Some(COMPILED_BYTES_MAX));
@@ -56,7 +56,9 @@ impl Pattern {
             NFA::compiler().syntax(syntax.utf8(false).nest_limit(32)).configure(limits).build(text);
         meter.step(nfa.as_ref().map_or(COMPILED_BYTES_MAX, NFA::memory_usage))?;
         let nfa = nfa.or_else(|error| match error.size_limit() {
-            Some(_) => fail("the regular expression is too large; lower its counts, or write `+`"),
+            Some(_) => {
+                fail("the regular expression is too large; lower its repetition counts, or use `+`")
+            }
             None => invalid(&error),
         })?;
         let groups_bytes =
@@ -76,7 +78,7 @@ impl Pattern {
         Ok(Self { dfa, groups, caches, states })
     }
 
-    /// The names of the groups, from that of the whole match on.
+    /// The capture group names, starting with group 0.
     pub(crate) fn names(&self) -> impl Iterator<Item = Option<&str>> {
         self.groups.get_nfa().group_info().all_names().map(|(_, _, name)| name)
     }
@@ -105,7 +107,7 @@ impl Pattern {
         Ok(captures.is_match().then_some(captures))
     }
 
-    /// All matches. An empty one that touches the one before it is left out.
+    /// All matches, except empty ones adjacent to the previous match.
     pub(crate) fn matches<'a>(
         &'a self,
         text: &'a [u8],
@@ -136,7 +138,7 @@ impl Pattern {
         let start = self.dfa.start_state_forward(cache, &Input::new(text).range(from..));
         let (Ok(mut state), mut end) = (start, End::None) else { return Ok(End::Unknown) };
         for (at, &byte) in (from..).zip(&text[from..]) {
-            // The library shows whether it must compute a state only outside of matches.
+            // The library reports whether a state must be computed only outside matches.
             meter.step(match state.is_tagged() {
                 true => self.states / 2 + 1,
                 false if self.dfa.next_state_untagged(cache, state, byte).is_unknown() => {
@@ -165,7 +167,7 @@ impl Pattern {
     }
 }
 
-/// Classes of Unicode are expanded before the limit of the NFA applies.
+/// Unicode classes are expanded before the NFA size limit applies.
 fn pay_for_parsing(text: &str, syntax: syntax::Config, meter: &Meter) -> Result<()> {
     let sets = |flag| {
         let mut groups = text.split("(?").skip(1);

@@ -1,4 +1,4 @@
-//! A checked statement, and how it turns a message into rows.
+//! Compiled statements, and their evaluation into rows.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -27,9 +27,9 @@ pub(crate) struct Statement {
     pub(crate) filters: Vec<String>,
     pub(crate) events: Vec<Event>,
     pub(crate) condition: Option<Expression>,
-    /// How many columns come before the condition, because it reads their aliases.
+    /// How many columns to evaluate before the condition, which uses their aliases.
     pub(crate) needed: usize,
-    /// If it calls a function of schemas: the names that are constants, each once.
+    /// The distinct constant schema names; `None` if no schema function is called.
     pub(crate) schemas: Option<Vec<String>>,
     pub(crate) may_read_payload: bool,
 }
@@ -83,26 +83,25 @@ impl Statement {
 }
 
 impl Query {
-    /// Parses a statement, and checks its sources, fields and functions.
+    /// Parses a statement, and validates its sources, fields and functions.
     ///
     /// # Errors
-    /// The first mistake.
+    /// The first error in the statement.
     pub fn parse(sql: &str) -> Result<Self, SyntaxError> {
         parser::parse(sql, Purpose::Rule).map(|statement| Self(Arc::new(statement)))
     }
 
-    /// The topic filters after `FROM`, each once, without the events.
+    /// The distinct topic filters after `FROM`, excluding events.
     pub fn filters(&self) -> &[String] {
         &self.0.filters
     }
 
-    /// The events after `FROM`, each once.
+    /// The distinct events after `FROM`.
     pub fn events(&self) -> &[Event] {
         &self.0.events
     }
 
-    /// If it calls a `schema_` function or `spb_decode`: the schemas that it names by a
-    /// constant, each once.
+    /// The distinct constant schema names, if a `schema_` function or `spb_decode` is called.
     pub fn schemas(&self) -> Option<&[String]> {
         self.0.schemas.as_deref()
     }
@@ -118,7 +117,7 @@ impl Query {
     /// The rows for a message: none if `WHERE` rejects it. The caller has matched its topic.
     ///
     /// # Errors
-    /// The message doesn't fit the statement, or exceeds a limit. Trying again doesn't help.
+    /// Evaluation fails for this message, or exceeds a limit. The error is not retryable.
     pub fn run(&self, message: &Message, context: &Context) -> Result<Vec<Row>, EvalError> {
         self.run_among(&Arc::new(Reading::new(message.payload.len(), 1)), message, context)
     }
@@ -145,16 +144,16 @@ impl Query {
         }
     }
 
-    /// Whether several rows of a message can have its number as their `${id}`.
+    /// Whether several rows can share the message ID as their `${id}`.
     pub fn rows_share_id(&self) -> bool {
         let is_own_id = |column: &Column| matches!(column, Column::One { name, aliased: true, .. } if name.root() == Some("id"));
         self.0.each.as_ref().is_some_and(|each| !each.columns.iter().any(is_own_id))
     }
 
-    /// Checks that a template names only `id`, `row_index`, `row_key` and what the statement selects.
+    /// Checks that a template uses only `id`, `row_index`, `row_key` and selected columns.
     ///
     /// # Errors
-    /// The first other placeholder, with its place in the template.
+    /// The first unknown placeholder, with its position.
     pub fn check(&self, template: &Template) -> Result<(), SyntaxError> {
         let Some(names) = self.names() else { return Ok(()) };
         let overlaps = |path: &Path, name: &Path| path.0.iter().zip(&name.0).all(|(a, b)| a == b);

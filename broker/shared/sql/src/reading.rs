@@ -1,4 +1,4 @@
-//! What all rules that read one message share: its parsed payload, and its memory and steps.
+//! Per-message state shared by all rules: the parsed payload, and the memory and step budgets.
 
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -6,7 +6,7 @@ use crate::error::{Result, fail};
 use crate::meter::{Meter, parsed_bytes_max, rules_at_once};
 use crate::{EvalError, Value, json};
 
-/// One message, while its rules run on any threads. Each part is made by the first that needs it.
+/// State shared by a message's rules across threads. Each part is computed on first use.
 #[derive(Debug)]
 pub struct Reading {
     payload_bytes: usize,
@@ -15,12 +15,12 @@ pub struct Reading {
     fields: OnceLock<Result<Value>>,
     payload: OnceLock<Value>,
     json: OnceLock<Result<Value>>,
-    /// How many more rules have room now.
+    /// How many more rules may run concurrently.
     free_turns: Mutex<usize>,
     turn_ended: Condvar,
 }
 
-/// One rule's room in a message's memory.
+/// A permit for one rule to use its share of the memory budget.
 struct Turn<'a>(&'a Reading);
 
 impl Drop for Turn<'_> {
@@ -31,21 +31,21 @@ impl Drop for Turn<'_> {
 }
 
 impl Reading {
-    /// For a message with such a payload, which `readers` rules read. Each gets an equal share of the
-    /// message's memory and steps.
+    /// Creates the state for a message that `readers` rules process. Each gets an equal share of
+    /// the memory and step budgets.
     pub fn new(payload_bytes: usize, readers: usize) -> Self {
         let (readers, (fields, payload, json, turn_ended)) = (readers.max(1), Default::default());
         let free_turns = Mutex::new(rules_at_once(payload_bytes, readers));
         Self { payload_bytes, readers, fields, payload, json, free_turns, turn_ended }
     }
 
-    /// For a transformation, whose meter has paid for the `decoded` payload.
+    /// Creates the state for a transformation. The `decoded` payload is already charged.
     pub(crate) fn of_decoded(payload_bytes: usize, decoded: Result<Value>) -> Self {
         Self { json: decoded.into(), ..Self::new(payload_bytes, 1) }
     }
 
-    /// Runs one rule's `work` when its share of the memory is free. A share has a least size, so many
-    /// rules have to take turns. The wait blocks the thread, and changes no result.
+    /// Runs a rule's `work` once its memory share is free. Shares have a minimum size, which limits
+    /// concurrency. Waiting blocks the thread, and does not affect results.
     pub fn in_turn<T>(&self, work: impl FnOnce() -> T) -> T {
         // With few rules, all shares fit.
         let _turn = (self.readers > rules_at_once(self.payload_bytes, self.readers)).then(|| {
@@ -60,7 +60,7 @@ impl Reading {
         self.free_turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The most memory that it holds.
+    /// An upper bound on the memory that this state holds.
     pub fn bytes_max(&self) -> usize {
         size_of::<Self>() + 3 * self.payload_bytes + parsed_bytes_max(self.payload_bytes)
     }
@@ -79,7 +79,7 @@ impl Reading {
         self.payload.get_or_init(make).clone()
     }
 
-    /// The parsed payload, if `value` is this very payload, under whatever name.
+    /// The parsed payload, if `value` is the payload itself, under any alias.
     pub(crate) fn json_of(&self, value: &Value) -> Option<Result<&Value>> {
         let bytes = value.as_bytes()?;
         let parse = || {
@@ -100,7 +100,7 @@ impl Reading {
 
 /// Reads a payload as JSON.
 pub(crate) fn read_payload(payload: &[u8], meter: &Meter) -> Result<Value> {
-    // Devices written in C often send the terminator of their string.
+    // C clients often include the string's NUL terminator.
     match json::read(payload.strip_suffix(b"\0").unwrap_or(payload), meter) {
         Err(error) if !error.is_of_meter => fail(format!("the payload is {error}")),
         read => read,

@@ -1,4 +1,4 @@
-//! One result of a statement.
+//! A result row of a statement.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use crate::{EvalError, Message, Path, Reading, Value};
 
 /// The placeholder that tells the rows of a `FOREACH` apart.
 pub const ROW_INDEX: &str = "row_index";
-/// The placeholder that no other row has, in any cluster.
+/// The placeholder for a row's globally unique key.
 pub const ROW_KEY: &str = "row_key";
 
-/// The fields that a statement has selected from a message. Filling a template from it is paid by
-/// the same meter as the statement.
+/// The fields that a statement selected from a message. Rendering a template from it charges the
+/// statement's meter.
 #[derive(Clone, Debug)]
 pub struct Row {
     id: i64,
@@ -31,8 +31,8 @@ pub struct Row {
     unselected: Option<Unselected>,
 }
 
-/// What templates can name besides the element's members, after a `FOREACH` without `DO`.
-/// These names come first, so that an element can't pose as another `clientid`.
+/// Extra names available to templates after a `FOREACH` without `DO`. They take precedence over the
+/// element's members, so that an element cannot spoof `clientid`.
 #[derive(Clone, Debug)]
 pub(crate) struct Unselected {
     /// A map with the element under its name.
@@ -61,8 +61,8 @@ impl Row {
         }
     }
 
-    /// The value at a path, or `Undefined`. `id`, `row_index` and `row_key` are always there, unless a
-    /// column has that name. The rule pays for a copy of it.
+    /// The value at a path, or `Undefined`. `id`, `row_index` and `row_key` are built in, unless a
+    /// column shadows them. The rule is charged for a copy.
     ///
     /// # Errors
     /// The path leads into a payload that is not JSON, or the rule exceeds its limits.
@@ -71,7 +71,7 @@ impl Row {
         self.keep(self.meter.weigh(&value)?).map(|()| value)
     }
 
-    /// Pays for memory that the caller keeps for this row.
+    /// Charges for memory that the caller retains for this row.
     ///
     /// # Errors
     /// The rule exceeds its limits.
@@ -98,8 +98,8 @@ impl Row {
         }
     }
 
-    /// A UUID of version 8. It starts with the upper bits of the id, which rise with the time and so
-    /// keep an index compact. The other 74 bits are a hash. Users store it, so it never changes.
+    /// A version 8 UUID: the upper ID bits, which increase over time and keep indexes compact, then
+    /// a 74-bit hash. Users store it, so the derivation must never change.
     fn key(&self) -> String {
         let (node_id, received_ms) = self.receipt;
         let parts = [node_id.cast_signed(), self.id, received_ms, self.index].map(i64::to_be_bytes);

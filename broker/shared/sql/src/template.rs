@@ -1,4 +1,4 @@
-//! Text with `${placeholders}` that a row fills.
+//! Text templates whose `${placeholders}` are filled from a row.
 
 use crate::error::{Result, brief, fail};
 use crate::limits::{DEPTH_MAX, SOURCE_BYTES_MAX};
@@ -9,8 +9,8 @@ use crate::{EvalError, Path, Row, SyntaxError, Value, json};
 /// Spec: MQTT 5.0 section 1.5.4.
 const STRING_BYTES_MAX: usize = 65_535;
 
-/// Whether a packet can carry the text. A receiver may close the connection over control characters
-/// and non-characters.
+/// Whether the text is a valid MQTT string, without the control characters and non-characters for
+/// which a receiver may disconnect.
 pub fn is_mqtt_string(text: &str) -> bool {
     let is_refused = |c: char| {
         c.is_control() || ('\u{fdd0}'..='\u{fdef}').contains(&c) || u32::from(c) & 0xfffe == 0xfffe
@@ -18,7 +18,7 @@ pub fn is_mqtt_string(text: &str) -> bool {
     text.len() <= STRING_BYTES_MAX && !text.contains(is_refused)
 }
 
-/// Whether the text can be the topic of a message.
+/// Whether the text is a valid topic name.
 pub fn is_topic(text: &str) -> bool {
     !text.is_empty() && !text.contains(['+', '#']) && is_mqtt_string(text)
 }
@@ -26,7 +26,7 @@ pub fn is_topic(text: &str) -> bool {
 /// A piece of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Text that the rule's author wrote. It is never empty.
+    /// Literal text. It is never empty.
     Text(String),
     /// A placeholder.
     Field(Path),
@@ -39,15 +39,15 @@ pub struct Template {
     parts: Vec<Part>,
     /// Where each placeholder starts in the source.
     offsets: Vec<usize>,
-    /// Where each placeholder stands, if the template is JSON.
+    /// The context of each placeholder, if the template is JSON.
     places: Option<Vec<Place>>,
 }
 
-/// The place of a placeholder in JSON.
+/// The syntactic context of a placeholder in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Value,
-    /// Alone in a string that is no key.
+    /// The entire content of a string that is not a key.
     WholeString,
     InString,
     /// After a backslash, which would cancel the escape of the value's first character.
@@ -77,7 +77,7 @@ impl Template {
                 push_text(&mut parts, name);
             } else {
                 let hint =
-                    "a placeholder holds a name, as in `${payload.a[1]}`; calculate in the SQL";
+                    "a placeholder must be a name, as in `${payload.a[1]}`; calculate in the SQL";
                 parts.push(Part::Field(path(name.trim()).ok_or_else(|| error(at, hint))?));
                 offsets.push(at);
             }
@@ -93,12 +93,12 @@ impl Template {
         Ok(Self { source: text.into(), parts, offsets, places })
     }
 
-    /// Its pieces, in order.
+    /// The template's parts, in order.
     pub fn parts(&self) -> &[Part] {
         &self.parts
     }
 
-    /// Its text, if it has no placeholder.
+    /// The text, if the template has no placeholder.
     pub fn constant(&self) -> Option<&str> {
         match self.parts() {
             [] => Some(""),
@@ -107,7 +107,7 @@ impl Template {
         }
     }
 
-    /// Its placeholder, if it has nothing else.
+    /// The path, if the template is a single placeholder.
     pub fn single(&self) -> Option<&Path> {
         match self.parts() {
             [Part::Field(path)] => Some(path),
@@ -120,10 +120,10 @@ impl Template {
         self.places.is_some() || self.single().is_some_and(|path| path.0.is_empty())
     }
 
-    /// Fills a payload or a body. In JSON, values are escaped, and missing ones become `null`.
+    /// Renders a payload or body. In JSON, values are escaped, and missing ones become `null`.
     ///
     /// # Errors
-    /// A value is missing where `null` can't stand, or the rule exceeds its limits.
+    /// A value is missing where `null` is not allowed, or the rule exceeds its limits.
     pub fn render(&self, row: &Row) -> Result<Vec<u8>, EvalError> {
         let Some(places) = &self.places else {
             return self.fill(row, |_, value, out| json::write_plain(value, out));
@@ -147,8 +147,8 @@ impl Template {
         out.keep()
     }
 
-    /// Fills the template. `write` gets each value as text, and checks or escapes it for its place.
-    /// It writes at most three bytes for each.
+    /// Renders the template. `write` receives each value as text, and validates or escapes it. It
+    /// may write at most three bytes per input byte.
     ///
     /// # Errors
     /// A value is missing, `write` refuses one, or the rule exceeds its limits.
@@ -180,7 +180,7 @@ impl Template {
         out.keep()
     }
 
-    /// Fails at the first placeholder that `objection` has a message for.
+    /// Fails at the first placeholder for which `objection` returns a message.
     pub(crate) fn check(
         &self,
         objection: impl Fn(&Path) -> Option<String>,
@@ -242,7 +242,7 @@ fn path(text: &str) -> Option<Path> {
     }
 }
 
-/// The start of an object is enough, so that a stray comma or a second line keeps the escaping.
+/// The start of an object suffices, so a stray comma or second line cannot disable escaping.
 fn looks_like_json(parts: &[Part]) -> bool {
     let pieces = parts.iter().map(|part| if let Part::Text(text) = part { text } else { "null" });
     let sample: String =

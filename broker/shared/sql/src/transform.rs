@@ -1,4 +1,4 @@
-//! A `SELECT` without `FROM`, which changes a message before its delivery.
+//! Transformations: a `SELECT` without `FROM` that modifies a message before delivery.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::{Context, EvalError, Map, Message, Meter, Path, Reading, SyntaxError,
 
 /// Columns below this name set parts of the message.
 const PARTS_ROOT: &str = "mqtt";
-/// Those parts, and whether a column can name something inside.
+/// The settable parts, and whether each accepts a nested path.
 const PARTS: [(&str, bool); 8] = [
     ("topic", false),
     ("payload", true),
@@ -25,26 +25,26 @@ const PARTS: [(&str, bool); 8] = [
     ("message_expiry", false),
 ];
 
-/// A checked transformation.
+/// A compiled transformation.
 #[derive(Debug)]
 pub struct Transform(Statement);
 
-/// What a transformation has selected.
+/// The output of a transformation.
 #[derive(Debug, Default)]
 pub struct Change {
     /// The new payload.
     pub payload: Option<Vec<u8>>,
-    /// Whether that was written as JSON.
+    /// Whether the new payload was encoded as JSON.
     pub is_json: bool,
     /// The other columns below `mqtt`. The caller checks their values.
     pub parts: Map,
 }
 
 impl Transform {
-    /// Parses a statement, and checks its fields and functions.
+    /// Parses a statement, and validates its fields and functions.
     ///
     /// # Errors
-    /// The first mistake.
+    /// The first error in the statement.
     pub fn parse(sql: &str) -> Result<Self, SyntaxError> {
         parser::parse(sql, Purpose::Transform).map(Self)
     }
@@ -54,12 +54,12 @@ impl Transform {
         self.0.schemas.as_deref()
     }
 
-    /// The change of a message: none if `WHERE` rejects it.
+    /// Computes the change to a message; `None` if `WHERE` rejects it.
     ///
-    /// `decode` gives what `payload.x` reads. If it gives `None`, the payload is read as JSON.
+    /// `decode` supplies the value for `payload.x`. If it returns `None`, JSON is assumed.
     ///
     /// # Errors
-    /// The message doesn't fit the statement, or the meter refuses.
+    /// Evaluation fails for this message, or the budget is exceeded.
     pub fn run(
         &self,
         message: &Message,
@@ -109,7 +109,7 @@ fn change(mut columns: Map, input: &Input) -> Result<Change> {
     Ok(Change { payload: Some(out.keep()?), is_json, parts })
 }
 
-/// What the payload says, if `value` is the payload and can be read.
+/// The decoded payload, if `value` is the payload and can be decoded.
 fn decoded(value: &Value, input: &Input) -> Result<Option<Value>> {
     match input.reading.json_of(value) {
         Some(Err(error)) if error.is_of_meter => Err(error),
@@ -127,7 +127,7 @@ fn with_decoded(mut columns: Map, input: &Input) -> Result<Value> {
     Ok(columns.into())
 }
 
-/// Refuses a name below `mqtt` that is no part of a message, and one that seems to set a payload's field.
+/// Rejects unknown names under `mqtt`, and aliases that appear to set a payload field.
 pub(crate) fn check_alias(name: &Path) -> Result<(), String> {
     if name.root() == Some("payload") && name.0.len() > 1 {
         return Err("the columns replace the whole payload; to set one field, write \

@@ -1,4 +1,4 @@
-//! The values that rules compute with.
+//! The value type of rule SQL.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,10 +11,10 @@ use crate::{EvalError, json};
 /// The members of a JSON object, in their order.
 pub type Map = indexmap::IndexMap<Arc<str>, Value>;
 
-/// A value of JSON, binary data, or nothing. Clones share their contents.
+/// A JSON value, binary data, or undefined. Clones share their contents.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value {
-    /// A field that isn't there.
+    /// A missing field.
     #[default]
     Undefined,
     /// JSON's `null`.
@@ -52,12 +52,12 @@ impl Value {
         bytes.ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default()
     }
 
-    /// As [`Self::from_json`], at the cost of `meter`.
+    /// As [`Self::from_json`], charging `meter`.
     pub fn from_json_within(json: &[u8], meter: &Meter) -> Result<Self, EvalError> {
         json::read(json, meter)
     }
 
-    /// As [`Self::to_json`], at the cost of `meter`.
+    /// As [`Self::to_json`], charging `meter`.
     pub fn to_json_within(&self, meter: &Meter) -> Result<Vec<u8>, EvalError> {
         let mut out = meter.buffer();
         json::write(self, &mut out).and_then(|()| out.keep())
@@ -81,7 +81,7 @@ impl Value {
         matches!(self, Self::Undefined | Self::Null)
     }
 
-    /// Its type, as an error message names it.
+    /// The type name for error messages.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Undefined => "a missing value",
@@ -105,7 +105,7 @@ impl Value {
         }
     }
 
-    /// The length of the text that it holds itself.
+    /// The length of the value's own text, excluding nested values.
     pub(crate) fn text_bytes(&self) -> usize {
         match self {
             Self::Big(digits) => digits.len(),

@@ -1,4 +1,4 @@
-//! Joins a module's imports to the host.
+//! Links a module's imports to the host functions.
 
 use broker_extension::Halt;
 use broker_extension::abi::{ARGUMENTS_MAX, Import};
@@ -6,7 +6,7 @@ use wasmi::{Caller, Error, FuncType, Linker, Module, Val, ValType};
 
 use crate::instance::Data;
 
-/// A function's type, as the table of imports writes it.
+/// A function's signature in the notation of the import table.
 pub(crate) fn signature(function: &FuncType) -> String {
     let letter = |kind: &ValType| match kind {
         ValType::I32 => 'i',
@@ -25,7 +25,7 @@ pub(crate) fn link(module: &Module) -> Result<Linker<Data>, String> {
         let (from, name, function) = (wanted.module(), wanted.name(), wanted.ty().func());
         let import = Import::find(from, name, &function.map(signature).unwrap_or_default())?;
         let linked = match function {
-            // Every hook reads. Arguments of known types save a third of the time.
+            // Every hook calls this import. Statically typed arguments save a third of the time.
             _ if import == Import::Read => {
                 linker.func_wrap(from, name, |caller: Caller<'_, Data>, a: i32, b: i32, c: i32| {
                     let mut arguments = [0; ARGUMENTS_MAX];
@@ -58,14 +58,14 @@ fn serve(
     import: Import,
     arguments: &[i64; ARGUMENTS_MAX],
 ) -> Result<i64, Error> {
-    let memory = caller.data().memory.ok_or_else(|| Error::new("it has no memory"))?;
+    let memory = caller.data().memory.ok_or_else(|| Error::new("the module has no memory"))?;
     let (bytes, data) = memory.data_and_store_mut(&mut caller);
     let result = data.host.serve(import, arguments, bytes);
     let (cost, left) = (data.host.take_fuel(), caller.get_fuel()?);
     caller.set_fuel(left.saturating_sub(cost))?;
     let data = caller.data_mut();
     data.overdrawn += cost.saturating_sub(left);
-    // The interpreter looks at its fuel only between blocks, and one block may hold any number of calls.
+    // The interpreter checks fuel only between blocks, and a block may contain any number of calls.
     let result = result.and_then(|value| match data.overdrawn > 0 {
         true => {
             data.owed = Some(value);

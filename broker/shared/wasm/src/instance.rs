@@ -1,4 +1,4 @@
-//! An instance whose calls can stop and go on.
+//! A wasmi instance with resumable calls.
 
 use broker_extension::abi::PREFIX;
 use broker_extension::{Entry, Halt, Hook, Host, Instance, Progress};
@@ -9,17 +9,17 @@ use wasmi::{
 
 use crate::limits::Limits;
 
-/// An optimised wasmi keeps its native stack flat by tail calls, which the compiler does not promise.
-/// The stack unwinds after this much fuel in any case.
+/// Optimised wasmi relies on tail calls to bound its native stack, but the compiler does not
+/// guarantee them. So execution always returns after this much fuel.
 const SLICE_FUEL: u64 = 10_000;
 
-/// What imports can reach.
+/// The store data that imports can access.
 pub(crate) struct Data {
     pub(crate) host: Host,
     pub(crate) memory: Option<Memory>,
     /// The fuel that an import has used beyond the slice.
     pub(crate) overdrawn: u64,
-    /// The result of that import. The call stops there, and gets the result when it goes on.
+    /// That import's result, delivered when the suspended call resumes.
     pub(crate) owed: Option<i64>,
     /// Why an import has stopped the call.
     pub(crate) halt: Option<Halt>,
@@ -30,10 +30,10 @@ pub(crate) struct Running {
     store: Store<Data>,
     initialize: Option<TypedFunc<(), ()>>,
     hooks: Vec<Option<TypedFunc<(), i32>>>,
-    /// The call that has stopped. It is one of the two.
+    /// The suspended call: either `_initialize` or a hook.
     stopped_initialize: Option<TypedResumableCall<()>>,
     stopped_hook: Option<TypedResumableCall<i32>>,
-    /// The least fuel of its next slice.
+    /// The minimum fuel required to resume.
     needs: u64,
 }
 
@@ -44,7 +44,7 @@ impl Running {
         if let Some(bytes) = pages.map(|pages| pages << 16).filter(|bytes| *bytes > max as u64) {
             let kib = bytes >> 10;
             return Err(format!(
-                "the module starts with {kib} KiB of memory: raise its limit of memory"
+                "the module starts with {kib} KiB of memory: raise its memory limit"
             ));
         }
         let limits = Limits { memory_bytes: max };
@@ -52,7 +52,8 @@ impl Running {
         let mut store = Store::new(module.engine(), data);
         store.limiter(|data| &mut data.limits);
         let instance = linker.instantiate_and_start(&mut store, module);
-        let instance = instance.map_err(|error| format!("the module can't be set up: {error}"))?;
+        let instance =
+            instance.map_err(|error| format!("cannot instantiate the module: {error}"))?;
         store.data_mut().memory = instance.get_memory(&store, "memory");
         let hook = |hook| instance.get_typed_func(&store, &format!("{PREFIX}{hook}")).ok();
         Ok(Self {
@@ -65,7 +66,7 @@ impl Running {
         })
     }
 
-    /// Runs for the fuel that the store has.
+    /// Runs with the fuel currently in the store.
     #[inline]
     fn slice(&mut self, entry: Entry) -> Progress {
         let store = &mut self.store;
@@ -88,7 +89,7 @@ impl Running {
                     (_, Some(call)) => {
                         settle(resume(call, store), store, &mut self.stopped_initialize, |()| 0)
                     }
-                    (None, None) => Progress::Trapped("no call is under way".into()),
+                    (None, None) => Progress::Trapped("no call is in progress".into()),
                 }
             }
         }
@@ -104,7 +105,7 @@ impl Instance for Running {
         let mut used = 0;
         loop {
             let slice = SLICE_FUEL.max(self.needs).min(fuel.saturating_sub(used));
-            // Both fail only where fuel is switched off.
+            // Both calls fail only if fuel metering is disabled.
             let _ = self.store.set_fuel(slice);
             let progress = self.slice(entry);
             let left = self.store.get_fuel().unwrap_or(0);
@@ -142,7 +143,7 @@ fn resume<R: WasmResults>(
     }
 }
 
-/// Tells how a slice has ended, and keeps a call that can go on.
+/// Converts a run's result to a `Progress`, and saves the call if it is resumable.
 #[inline]
 fn settle<R>(
     call: Result<TypedResumableCall<R>, Error>,
@@ -169,12 +170,10 @@ fn settle<R>(
 fn in_words(error: &Error, host: &Host) -> String {
     match error.as_trap_code() {
         Some(TrapCode::GrowthOperationLimited) => format!(
-            "it wanted more than its {} KiB of memory: look for a leak, or raise its limit of memory",
+            "the module exceeded its {} KiB of memory: check for a leak, or raise its memory limit",
             host.memory_bytes_max() >> 10
         ),
-        Some(TrapCode::StackOverflow) => {
-            "its calls are nested too deeply: look for an endless recursion".into()
-        }
-        _ => format!("it trapped: {error}"),
+        Some(TrapCode::StackOverflow) => "stack overflow: check for infinite recursion".into(),
+        _ => format!("the module trapped: {error}"),
     }
 }

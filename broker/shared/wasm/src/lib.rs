@@ -1,7 +1,7 @@
-//! Runs the modules of extensions on wasmi, an interpreter. Pure.
+//! Runs extension modules on the wasmi interpreter. Pure.
 //!
-//! It knows no hook and no service: `broker-extension` has those. This crate checks a module, links its
-//! imports, and keeps it within its fuel and its memory.
+//! This crate validates a module, links its imports, and enforces its fuel and memory limits. Hooks
+//! and services are implemented in `broker-extension`.
 
 mod imports;
 mod instance;
@@ -17,27 +17,28 @@ use wasmi::{CompilationMode, Config, Engine, Linker, Module};
 
 use instance::{Data, Running};
 
-/// The deepest chain of calls in a guest, and the bytes of its values.
+/// Limits on a guest's call depth and value stack size.
 const DEPTH_MAX: usize = 4_096;
 const STACK_BYTES_MAX: usize = 1 << 20;
-/// Stacks that wait for the next call.
+/// Stacks cached for reuse.
 const STACKS_KEPT: usize = 32;
 
-/// A module with an engine of its own, which frees the code when the module goes.
+/// A module with its own engine, so that dropping the module frees its code.
 struct Compiled {
     module: Module,
     linker: Linker<Data>,
     hooks: Hooks,
 }
 
-/// Checks a module and compiles all of it. That takes time in proportion to its size.
+/// Validates and eagerly compiles a module, in time proportional to its size.
 ///
 /// # Errors
-/// A sentence that says what to change.
+/// The module is invalid or unsupported.
 pub fn load(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
-    // Every broker compiles the same record, also at its start. A panic would end them all.
+    // All brokers compile the same record, including at startup. A panic would crash them all.
     std::panic::catch_unwind(|| compile(bytes)).unwrap_or_else(|_| {
-        Err("the interpreter has panicked on this module: report that, with the module".into())
+        Err("the interpreter panicked on this module: report this bug, and attach the module"
+            .into())
     })
 }
 
@@ -45,22 +46,24 @@ fn compile(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
     ModuleFacts::check_size(bytes.len())?;
     match bytes {
         [0, b'a', b's', b'm', _, _, 1, 0, ..] => {
-            return Err("the file is a component, and the broker runs core modules: build it for \
-                        wasm32-unknown-unknown or wasm32-wasip1"
-                .into());
+            return Err(
+                "the file is a component, but the broker runs only core modules: build it \
+                for wasm32-unknown-unknown or wasm32-wasip1"
+                    .into(),
+            );
         }
         [0, b'a', b's', b'm', ..] => {}
         _ => {
             return Err(
-                "the file is no WebAssembly module: give the .wasm file that the compiler \
-                        wrote, unpacked and not as text"
+                "the file is not a WebAssembly module: use the compiled .wasm file, uncompressed \
+                 and in binary format"
                     .into(),
             );
         }
     }
     let mut config = Config::default();
     config.consume_fuel(true).compilation_mode(CompilationMode::Eager).ignore_custom_sections(true);
-    // A start function would run in one piece, however long it takes.
+    // A start function cannot be suspended, however long it runs.
     config.allow_start_fn(false).wasm_multi_memory(false).set_max_cached_stacks(STACKS_KEPT);
     config.set_max_recursion_depth(DEPTH_MAX).set_max_stack_height(STACK_BYTES_MAX);
     let engine = Engine::new(&config);
@@ -84,9 +87,9 @@ fn check_exports(module: &Module, hooks: Hooks) -> Result<(), String> {
         return Err("the module must export its memory under the name memory".into());
     }
     if module.get_export("_start").is_some() && module.get_export("_initialize").is_none() {
-        return Err("the module is a command, which ends after its main function: build it as a \
-                    library (Go: -buildmode=c-shared; C: -mexec-model=reactor; Rust: cdylib; \
-                    AssemblyScript: --exportStart _initialize)"
+        return Err("the module is a command, which exits after its main function: build it as a \
+            library (Go: -buildmode=c-shared; C: -mexec-model=reactor; Rust: cdylib; \
+            AssemblyScript: --exportStart _initialize)"
             .into());
     }
     let hooks = hooks.iter().map(|hook| (format!("{PREFIX}{hook}"), ":i", "an i32"));

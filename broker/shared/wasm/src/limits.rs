@@ -1,6 +1,6 @@
-//! How far an instance may grow.
+//! Memory and table growth limits of an instance.
 //!
-//! wasmi's own `StoreLimits` would also trap on a growth that only lacks the fuel of its slice.
+//! wasmi's `StoreLimits` would also trap when growth merely exceeds the current fuel slice.
 
 use wasmi::ResourceLimiter;
 use wasmi::errors::LimiterError;
@@ -12,7 +12,7 @@ pub(crate) struct Limits {
     pub(crate) memory_bytes: usize,
 }
 
-/// A trap tells the cause better than whatever a guest does without memory.
+/// Traps, which reports the cause more clearly than a guest's out-of-memory handling.
 const fn within(desired: usize, max: usize) -> Result<bool, LimiterError> {
     if desired <= max { Ok(true) } else { Err(LimiterError::ResourceLimiterDeniedAllocation) }
 }

@@ -1,4 +1,4 @@
-//! One device. It has no task: it answers on the worker's thread, as the worker writes to it.
+//! A simulated device. It has no task, and responds inline when the worker writes to it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -22,15 +22,15 @@ const DUP_AND_RETAIN: u8 = 0x09;
 /// Reason codes from this one on are failures.
 const FAILURE: u8 = 0x80;
 
-/// What all devices share.
+/// State shared by all devices.
 #[derive(Debug)]
 pub(crate) struct Fleet {
     pub(crate) plan: Plan,
     /// Each new device has taken a permit. It returns the permit when it is subscribed or closed.
     pub(crate) in_flight: Semaphore,
-    /// Devices that aren't subscribed yet, or were closed against their wish.
+    /// Devices not yet subscribed, or disconnected unexpectedly.
     pub(crate) missing: AtomicU32,
-    /// Takes the numbers of closed devices. It has room for all.
+    /// Receives the indices of disconnected devices. Sized to hold all of them.
     pub(crate) closed: mpsc::Sender<u32>,
 }
 
@@ -46,7 +46,7 @@ struct State {
     is_closed: bool,
     /// The start of a packet from the broker.
     partial: Box<[u8]>,
-    /// What the broker has not read yet.
+    /// Bytes that the broker has not read yet.
     unread: Vec<u8>,
     reader: Option<Waker>,
 }
@@ -100,13 +100,13 @@ impl MemorySocket for Device {
 }
 
 impl State {
-    /// Answers a packet. `None`: the device is refused, or can't read the packet, and leaves.
+    /// Handles a packet. `None` disconnects: the device was refused or the packet is malformed.
     fn answer(&mut self, packet: &[u8]) -> Option<()> {
         let (first, rest) = packet.split_first()?;
         let body = &rest[rest.iter().position(|byte| byte & 0x80 == 0)? + 1..];
         match *first {
             CONNACK if *body.get(1)? >= FAILURE => return None,
-            // Also where the session is present: its last connection may have ended before SUBSCRIBE.
+            // Even with a session present: the last connection may have closed before SUBSCRIBE.
             CONNACK => match self.fleet.plan.subscribe(self.number) {
                 Some(subscribe) => self.unread.extend(subscribe),
                 None => self.arrive(),
@@ -131,7 +131,7 @@ impl State {
                 self.unread.extend([DISCONNECT, 0]);
             }
             if self.fleet.missing.fetch_sub(1, Relaxed) == 1 {
-                // One write, so that no line of the log splits it.
+                // A single write, so log output cannot interleave.
                 let line = format!("fleet {} has arrived", self.fleet.plan.prefix);
                 eprintln!("{line}");
             }
@@ -156,7 +156,7 @@ impl Drop for State {
         } else {
             return;
         }
-        // Nobody listens once the broker stops.
+        // The receiver is gone once the broker stops.
         let _ = self.fleet.closed.try_send(self.number);
     }
 }

@@ -27,7 +27,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Devices that have begun to connect and aren't subscribed yet.
 const IN_FLIGHT_MAX: usize = 1_024;
 
-/// The least time that a closed device waits before it connects again.
+/// Minimum reconnect delay.
 const RETURN_PAUSE: Duration = Duration::from_millis(200);
 
 fn main() -> anyhow::Result<()> {
@@ -35,7 +35,9 @@ fn main() -> anyhow::Result<()> {
     let args = match args.command {
         Some(Command::Run(args)) => args,
         None => RunArgs { mosquitto: args.mosquitto, ..RunArgs::default() },
-        Some(_) => anyhow::bail!("this program only runs a broker; use mqtt-broker for the rest"),
+        Some(_) => {
+            anyhow::bail!("this binary only runs a broker; use mqtt-broker for other commands")
+        }
     };
     let (orders, plans) = mpsc::channel(1);
     if let Ok(plan) = std::env::var("DUNLIN_FLEET") {
@@ -52,7 +54,7 @@ fn main() -> anyhow::Result<()> {
     Ok(result?)
 }
 
-/// Ends the process with the input, so that a killed benchmark leaves no broker behind.
+/// Exits at end of input, so a killed benchmark leaves no broker running.
 fn read_plans(orders: &mpsc::Sender<Plan>) {
     let order =
         |line: std::io::Result<String>| anyhow::Ok(orders.blocking_send(Plan::parse(&line?)?)?);
@@ -73,7 +75,7 @@ async fn connect_all(mut plans: mpsc::Receiver<Plan>, entrance: Entrance) {
     fleets.join_next().await;
 }
 
-/// Connects every device, and each one again after it was closed.
+/// Connects every device, and reconnects it after a disconnect.
 async fn connect(plan: Plan, entrance: Arc<Mutex<Entrance>>) {
     // It holds each device at most once.
     let (closed, mut returning) = mpsc::channel(plan.count.max(1) as usize);

@@ -1,4 +1,4 @@
-//! What the fleet is like, and the packets that follow from it. Pure.
+//! The simulated fleet's parameters and the packets built from them. Pure.
 
 use anyhow::{Context as _, bail, ensure};
 
@@ -19,7 +19,7 @@ pub(crate) struct Plan {
     durable: bool,
     /// Whether each device has the will `fleet/ID/status`. Default: no.
     will: bool,
-    /// So many of `fleet/ID/commands/+` and `fleet/all/#`, at QoS 1. Default: 1.
+    /// How many of `fleet/ID/commands/+` and `fleet/all/#` to subscribe to, at QoS 1. Default: 1.
     filters: usize,
     /// Whether all devices have the same second filter. If not, it is `fleet/ID/settings/+`. Default: yes.
     common: bool,
@@ -43,7 +43,7 @@ impl Plan {
         };
         let mut count = None;
         for pair in text.split(',') {
-            let wrong = || format!("{pair:?} has a wrong value");
+            let wrong = || format!("{pair:?} has an invalid value");
             match pair.split_once('=') {
                 Some(("prefix", value)) => plan.prefix = value.into(),
                 Some(("count", value)) => count = Some(value.parse().with_context(wrong)?),
@@ -55,10 +55,10 @@ impl Plan {
                 Some(("login", value)) => {
                     ensure!(
                         value.len() <= LOGIN_BYTES_MAX,
-                        "login has at most {LOGIN_BYTES_MAX} bytes"
+                        "login exceeds {LOGIN_BYTES_MAX} bytes"
                     );
                     let (user, password) =
-                        value.split_once(':').context("login is USER:PASSWORD")?;
+                        value.split_once(':').context("login must be USER:PASSWORD")?;
                     plan.login = Some((user.into(), password.into()));
                 }
                 _ => bail!(
@@ -67,11 +67,8 @@ impl Plan {
             }
         }
         plan.count = count.context("count= is missing")?;
-        ensure!(plan.filters <= 2, "filters is 0, 1 or 2");
-        ensure!(
-            plan.prefix.len() <= PREFIX_BYTES_MAX,
-            "prefix has at most {PREFIX_BYTES_MAX} bytes"
-        );
+        ensure!(plan.filters <= 2, "filters must be 0, 1 or 2");
+        ensure!(plan.prefix.len() <= PREFIX_BYTES_MAX, "prefix exceeds {PREFIX_BYTES_MAX} bytes");
         Ok(plan)
     }
 

@@ -1,4 +1,4 @@
-//! Statuses, headers and bodies of answers. Pure.
+//! HTTP response statuses, headers and bodies. Pure.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::message::header;
 
-/// With these, a browser neither runs an answer nor gives it to a page, and no cache keeps it.
+/// Headers that prevent execution, cross-origin reads and caching of a response.
 pub(super) const INERT: [(&str, &str); 4] = [
     ("content-security-policy", "sandbox; default-src 'none'"),
     ("x-content-type-options", "nosniff"),
@@ -24,19 +24,19 @@ pub(super) const INERT: [(&str, &str); 4] = [
     ("cache-control", "no-store"),
 ];
 
-/// The properties in one answer's headers. Many clients refuse a longer head.
+/// Maximum size of the properties in response headers. Many clients reject more.
 const PROPERTY_BYTES_MAX: usize = 12 * 1024;
 
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// What became of a request, or of one line of a batch.
+/// The outcome of a request or batch line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) message: Cow<'static, str>,
     /// An earlier request with the same key has published the message.
     pub(super) is_repeated: bool,
-    /// When a retry makes sense, in seconds.
+    /// The suggested retry delay, in seconds.
     pub(super) retry_after: Option<u64>,
 }
 
@@ -60,13 +60,13 @@ impl Answer {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     }
 
-    /// What a Reason Code and its Reason String mean in HTTP.
+    /// Maps a Reason Code and Reason String to an HTTP response.
     pub(super) fn of(code: ReasonCode, text: Option<&str>) -> Self {
         use ReasonCode as Code;
         let (status, words) = match code {
-            Code::NoMatchingSubscribers => (StatusCode::ACCEPTED, "OK, but nobody is subscribed"),
+            Code::NoMatchingSubscribers => (StatusCode::ACCEPTED, "OK, no matching subscribers"),
             _ if !code.is_error() => (StatusCode::OK, "OK"),
-            Code::BadUserNameOrPassword => (StatusCode::UNAUTHORIZED, "the login is wrong"),
+            Code::BadUserNameOrPassword => (StatusCode::UNAUTHORIZED, "wrong username or password"),
             Code::MaximumConnectTime => (StatusCode::UNAUTHORIZED, "the login has ended"),
             Code::NotAuthorized
             | Code::Banned
@@ -83,7 +83,7 @@ impl Answer {
                 (StatusCode::UNPROCESSABLE_ENTITY, "the message is refused")
             }
             Code::QuotaExceeded => (StatusCode::TOO_MANY_REQUESTS, "a limit is reached"),
-            _ => (StatusCode::SERVICE_UNAVAILABLE, "this broker can't serve now: try again"),
+            _ => (StatusCode::SERVICE_UNAVAILABLE, "this broker is unavailable: try again"),
         };
         match text {
             Some(text) if code.is_error() => Self::new(status, text.to_owned()),

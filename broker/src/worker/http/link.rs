@@ -1,4 +1,4 @@
-//! One login on an HTTP connection: an MQTT 5.0 client of this worker, without a socket.
+//! The in-memory MQTT 5.0 client behind one login on an HTTP connection.
 
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -26,13 +26,13 @@ use crate::worker::state::Worker;
 use crate::worker::transport::{Transport, Wire};
 use broker_process::sync::lock;
 
-/// The longest wait for the engine's answers to one step of a request.
+/// Timeout for the engine's responses to one step of a request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How often a read looks whether its message is still being judged. A withheld one causes no packet.
+/// Poll interval while a message is being validated. A withheld message produces no packet.
 const WITHHELD_POLL: Duration = Duration::from_millis(10);
 
-/// Messages of a batch that the engine has at one time. It bounds the batch's share of a pass.
+/// Maximum in-flight messages of a batch, which bounds its share of an iteration.
 const WINDOW: u16 = 256;
 
 /// Dropping it ends the login.
@@ -49,9 +49,9 @@ impl Link {
         credentials: Option<&Credentials>,
     ) -> Result<Self, Answer> {
         if from.worker.is_stopping.get() {
-            return Err(Answer::unavailable("the broker shuts down: try again"));
+            return Err(Answer::unavailable("the broker is shutting down: try again"));
         }
-        // With a token, a certificate is only that of a proxy. In MQTT it would name the user.
+        // With a token, the certificate belongs to a proxy and must not identify the user.
         let has_token = credentials.is_some_and(|it| it.username.is_empty());
         let link = Self::open(from, !has_token);
         let connect = Packet::Connect(Connect {
@@ -103,7 +103,7 @@ impl Link {
         Self { worker: Rc::clone(worker), id, pipe, subscriptions: 0 }
     }
 
-    /// Who is logged in, or why nobody is any longer.
+    /// The authenticated caller, or the reason the login ended.
     pub(super) fn caller(&self) -> Result<Caller, Answer> {
         if let Some(end) = &lock(&self.pipe).end {
             return Err(end.clone());
@@ -112,12 +112,12 @@ impl Link {
         caller.ok_or_else(|| Answer::unavailable("the login has ended: try again"))
     }
 
-    /// Sends PUBLISH packets, whose identifiers count from 1, and gives an answer for each.
+    /// Sends PUBLISH packets with identifiers from 1, and returns each outcome.
     pub(super) async fn publish(&self, packets: Vec<(Vec<u8>, Terms)>) -> Vec<Answer> {
         let (packets, terms): (Vec<_>, Vec<_>) = packets.into_iter().unzip();
         let mut answers = vec![None; packets.len()];
         self.worker.engine.borrow_mut().set_caller(self.id, terms);
-        // What came before the message is no reply to it.
+        // A message received before the publish cannot be its reply.
         lock(&self.pipe).message = None;
         let (mut packets, deadline) = (packets.into_iter(), Instant::now() + ANSWER_TIMEOUT);
         let mut room = usize::from(self.worker.shared.engine.mqtt.receive_maximum.min(WINDOW));
@@ -130,7 +130,7 @@ impl Link {
                         *place = Some(answer);
                     }
                 }
-                // A refusal would say that none of them is published, which nobody knows.
+                // A rejection would imply that none was published, which is unknown.
                 Err(end) if answers.len() > 1 || end.status != StatusCode::UNPROCESSABLE_ENTITY => {
                     let unknown = Answer::new(StatusCode::SERVICE_UNAVAILABLE, end.message);
                     answers.iter_mut().for_each(|it| _ = it.get_or_insert_with(|| unknown.clone()));
@@ -142,7 +142,7 @@ impl Link {
         answers.into_iter().flatten().collect()
     }
 
-    /// Subscribes until the end of the request. Afterwards every broker knows of it.
+    /// Subscribes for the rest of the request. Returns once every broker has the subscription.
     pub(super) async fn subscribe(&mut self, topic: &str, wanted: Wanted) -> Result<(), Answer> {
         self.subscriptions = self.subscriptions.wrapping_add(1);
         let subscription_id = SubscriptionId::new(u32::from(self.subscriptions) + 1);
@@ -168,12 +168,12 @@ impl Link {
         })
     }
 
-    /// The wanted message, if it comes in time.
+    /// Waits for the expected message, with a timeout.
     pub(super) async fn message(&self, within: Duration) -> Result<Option<Response>, Answer> {
         timeout(within, self.until(|pipe| pipe.message.take())).await.ok().transpose()
     }
 
-    /// The retained message that the Subscription has brought.
+    /// The retained message delivered for the subscription.
     pub(super) async fn retained(&self) -> Result<Option<Response>, Answer> {
         let deadline = Instant::now() + ANSWER_TIMEOUT;
         while self.worker.engine.borrow().owes_retained(self.id) {
@@ -186,7 +186,7 @@ impl Link {
         self.caller().map(|_| lock(&self.pipe).message.take())
     }
 
-    /// Makes it ready for the next request, unless the login has ended.
+    /// Resets the client for the next request, unless the login has ended.
     pub(super) fn end_request(self) -> Option<Self> {
         self.worker.engine.borrow_mut().end_request(self.worker.now(), self.id);
         self.worker.flush.set();

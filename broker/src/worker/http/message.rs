@@ -1,4 +1,4 @@
-//! A message as a request or a line of a batch gives it. The names are those of AWS IoT Core. Pure.
+//! Parses a message from a request or batch line, with AWS IoT Core's parameter names. Pure.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ pub(super) mod header {
     pub(crate) const USER_PROPERTIES: &str = "x-amz-mqtt5-user-properties";
 }
 
-/// What a line may hold beside its payload. Parsed properties take many times their length.
+/// Maximum line size excluding the payload. Parsed properties use many times their length.
 const LINE_PROPERTY_BYTES_MAX: usize = 16 * 1024;
 
 /// A message that is to be published.
@@ -66,13 +66,15 @@ struct Line<'a> {
 }
 
 impl Message {
-    /// Takes a query parameter.
+    /// Applies a query parameter.
     pub(super) fn set(&mut self, name: &str, value: String) -> Result<(), Answer> {
         match (name, value.to_ascii_lowercase().as_str()) {
             ("qos", "0") => self.qos = QoS::AtMostOnce,
             ("qos", "1") => self.qos = QoS::AtLeastOnce,
             ("qos", _) => {
-                return Err(Answer::bad("qos must be 0 or 1: an Idempotency-Key prevents repeats"));
+                return Err(Answer::bad(
+                    "qos must be 0 or 1: an Idempotency-Key prevents duplicates",
+                ));
             }
             ("retain", word) => {
                 self.retain =
@@ -94,13 +96,13 @@ impl Message {
         Ok(())
     }
 
-    /// Takes the properties of one message from its request's headers.
+    /// Reads message properties from the request headers.
     pub(super) fn read_headers(&mut self, headers: &HeaderMap) -> Result<(), Answer> {
-        // curl calls every body a form.
+        // curl labels every body as a form by default.
         let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         self.content_type =
             kind.filter(|kind| *kind != "application/x-www-form-urlencoded").map(str::to_owned);
-        // A repeat must give the same message, in whatever order its headers come.
+        // A retry must produce the same message regardless of header order.
         if let Some(list) = headers.get(header::USER_PROPERTIES) {
             self.add_user_properties(&from_base64(header::USER_PROPERTIES, list.as_bytes())?)?;
         }
@@ -131,14 +133,14 @@ impl Message {
     /// The message of a line, with this one's QoS and retain flag as defaults.
     pub(super) fn of_line(&self, text: &[u8]) -> Result<Self, Answer> {
         let unreadable = |error: serde_json::Error| {
-            let advice = "send one object a line (with curl, by --data-binary)";
+            let advice = "send one object per line (with curl, use --data-binary)";
             let why = error.to_string();
-            Answer::bad(format!("the line is no message in JSON: {why:.300}; {advice}"))
+            Answer::bad(format!("the line is not a valid JSON message: {why:.300}; {advice}"))
         };
         let line: Line<'_> = serde_json::from_slice(text).map_err(unreadable)?;
         let payload = match (line.payload.map(RawValue::get), line.payload_base64) {
             (Some(_), Some(_)) => {
-                return Err(Answer::bad("give payload or payloadBase64, not both"));
+                return Err(Answer::bad("specify payload or payloadBase64, not both"));
             }
             (Some(json), None) if json.starts_with('"') => {
                 serde_json::from_str::<String>(json).map_err(unreadable)?.into_bytes()
@@ -193,7 +195,7 @@ impl Message {
         Ok(())
     }
 
-    /// Its PUBLISH, which the engine is sure to decode. It has QoS 1, so that it gets an answer.
+    /// Encodes a PUBLISH that the engine can decode, at QoS 1 so that it is acknowledged.
     pub(super) fn packet(&self, id: PacketId, limits: &DecodeLimits) -> Result<Vec<u8>, Answer> {
         check_topic(&self.topic, limits.topic_levels_max)?;
         let pairs: Vec<_> = self.user_properties.iter().map(|(k, v)| (&**k, &**v)).collect();
@@ -228,13 +230,13 @@ impl Message {
 pub(super) fn check_topic(topic: &str, levels_max: usize) -> Result<(), Answer> {
     TopicName::parse(topic, levels_max).map(drop).map_err(|error| match error {
         TopicError::WildcardInName => Answer::bad(
-            "a topic name can't hold + or #, which are MQTT's wildcards: in a URL, write a space as %20",
+            "a topic name cannot contain the wildcards + or #: in a URL, write a space as %20",
         ),
         error => Answer::bad(format!("the topic {error}")),
     })
 }
 
-/// Decodes `%XX`, once. A `+` stays what it is.
+/// Decodes `%XX` once, leaving `+` unchanged.
 pub(super) fn unescape(what: &str, text: &[u8]) -> Result<String, Answer> {
     let is_escape =
         |rest: &[u8]| rest.get(..2).is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));

@@ -1,16 +1,16 @@
-//! Publishing by HTTP, on listeners with `http_publish`.
+//! HTTP publishing, on listeners with `http_publish`.
 //!
-//! A connection passes the acceptor and the handshakes like any other. Its task then turns requests
-//! into the packets of an MQTT client in memory, which the worker serves like any other.
+//! Connections use the normal acceptor and handshakes. A task then translates requests into packets
+//! of an in-memory MQTT client, which the worker serves like any other.
 //!
 //! | module | job |
 //! |---|---|
-//! | `serve` | runs one connection, within its time limits |
-//! | `request`, `message` | read what a request asks for |
-//! | `routes` | carries it out |
-//! | `link`, `pipe` | the MQTT client of one login, and what stands in for its socket |
+//! | `serve` | runs one connection, with timeouts |
+//! | `request`, `message` | parse requests |
+//! | `routes` | executes requests |
+//! | `client`, `pipe` | the MQTT client of one login, and its in-memory socket |
 //! | `shared` | quotas, memory and counters of all workers |
-//! | `answer` | statuses, headers and bodies |
+//! | `response` | statuses, headers and bodies |
 
 mod answer;
 mod link;

@@ -1,5 +1,5 @@
-//! What stands in for a caller's socket. It decodes the engine's packets at once and keeps only what
-//! the request waits for, so a flood of messages takes no memory.
+//! The in-memory socket of an HTTP caller. It decodes the engine's packets immediately and keeps
+//! only those that the request awaits, so a message flood uses no memory.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -26,7 +26,7 @@ pub(super) enum Wanted {
     Reply(Vec<u8>),
 }
 
-/// What lies between a request's task and the worker.
+/// State shared by a request's task and the worker.
 #[derive(Debug, Default)]
 pub(super) struct Pipe {
     /// Packets of one request that the worker has yet to read.
@@ -35,7 +35,7 @@ pub(super) struct Pipe {
     pub(super) task: Option<Waker>,
     /// At most one for each packet that was sent. CONNACK has the identifier 1.
     pub(super) acks: VecDeque<(PacketId, Answer)>,
-    /// The identifier keeps out what was meant for an earlier request.
+    /// The identifier filters out messages for earlier requests.
     pub(super) wanted: Option<(SubscriptionId, Wanted)>,
     pub(super) message: Option<Response>,
     /// Why the engine has ended the login.
@@ -107,7 +107,7 @@ impl MemorySocket for WorkerEnd {
         Poll::Ready(())
     }
 
-    /// The engine's output is whole packets, since this socket always takes all of it.
+    /// The engine writes whole packets, because this socket never accepts a partial write.
     fn write(&self, mut bytes: &[u8]) {
         let limits = DecodeLimits {
             packet_bytes_max: DecodeLimits::PACKET_BYTES_MAX,
@@ -127,7 +127,7 @@ impl MemorySocket for WorkerEnd {
 
     fn shut_down(&self) {
         let mut pipe = lock(&self.pipe);
-        pipe.end.get_or_insert(Answer::unavailable("this broker can't serve now: try again"));
+        pipe.end.get_or_insert(Answer::unavailable("this broker is unavailable: try again"));
         [pipe.task.take(), pipe.reader.take()].into_iter().flatten().for_each(Waker::wake);
         self.closing.notify_one();
     }

@@ -1,4 +1,4 @@
-//! What the head of a request asks for, and who asks. Pure.
+//! Parses the operation and credentials from an HTTP request head. Pure.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const REPLY_MAX: Duration = Duration::from_secs(60);
 
 const KEY_BYTES_MAX: usize = 255;
 
-/// What a request asks for.
+/// The requested operation.
 pub(super) enum Asked {
     /// One message, still without its payload, and how long to wait for a reply.
     Publish(Message, Option<Duration>),
@@ -28,7 +28,7 @@ pub(super) enum Asked {
     Retained(String),
 }
 
-/// The method that a path takes.
+/// The method allowed for a path.
 pub(super) fn method_of(path: &str) -> Option<&'static str> {
     match path {
         _ if path == "/topics" || path.starts_with("/topics/") => Some("POST"),
@@ -36,9 +36,9 @@ pub(super) fn method_of(path: &str) -> Option<&'static str> {
     }
 }
 
-/// Refuses what is not worth a login.
+/// Rejects invalid requests before authentication.
 pub(super) fn screen(head: &Parts) -> Result<(), Answer> {
-    // A browser adds its stored password or certificate to the request of any page.
+    // Browsers attach stored passwords and certificates to cross-origin requests.
     if head.headers.contains_key(ORIGIN)
         || head.headers.get("sec-fetch-site").is_some_and(|site| site != "none")
     {
@@ -53,7 +53,7 @@ pub(super) fn screen(head: &Parts) -> Result<(), Answer> {
             Err(Answer::new(StatusCode::METHOD_NOT_ALLOWED, routes))
         }
         Some(_) if head.headers.get(CONTENT_ENCODING).is_some_and(|it| it != "identity") => {
-            let text = "the broker unpacks no body: send it without Content-Encoding";
+            let text = "compressed bodies are not supported: omit Content-Encoding";
             Err(Answer::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
         }
         Some(_) => Ok(()),
@@ -76,7 +76,7 @@ pub(super) fn read(head: &Parts) -> Result<Asked, Answer> {
                 return Err(Answer::bad("/retained has no parameters: write a topic's ? as %3F"));
             }
             _ if topic.is_none() && !["qos", "retain"].contains(&name) => {
-                return Err(Answer::bad("a batch has only the parameters qos and retain"));
+                return Err(Answer::bad("a batch accepts only the parameters qos and retain"));
             }
             "reply" => reply = Some(reply_time(&value)?),
             _ => message.set(name, value)?,
@@ -98,7 +98,7 @@ fn reply_time(text: &str) -> Result<Duration, Answer> {
         .ok_or_else(|| Answer::bad("reply must be a time of at most 60s, such as 5s or 500ms"))
 }
 
-/// A header that means nothing certain if it comes twice.
+/// Reads a header that must not be repeated.
 pub(super) fn single<'a>(
     headers: &'a HeaderMap,
     name: &str,
@@ -112,7 +112,7 @@ pub(super) fn single<'a>(
 pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, Answer> {
     match single(headers, "idempotency-key")? {
         Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => Err(Answer::bad(format!(
-            "an Idempotency-Key has 1 to {KEY_BYTES_MAX} bytes: use a UUID"
+            "an Idempotency-Key must be 1 to {KEY_BYTES_MAX} bytes: use a UUID"
         ))),
         key => Ok(key.map(HeaderValue::as_bytes)),
     }
@@ -135,7 +135,7 @@ pub(super) fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, An
 pub(crate) fn basic_credentials(headers: &HeaderMap) -> Option<Credentials> {
     let decoded = Zeroizing::new(STANDARD.decode(proof(headers, "basic")?).ok()?);
     let (username, password) = std::str::from_utf8(&decoded).ok()?.split_once(':')?;
-    // The broker's own names of realms and sources hold NUL, as no MQTT client's does.
+    // NUL is reserved for realm and provider names; MQTT usernames cannot contain it.
     (!username.contains('\0')).then(|| Credentials {
         username: username.into(),
         password: Zeroizing::new(password.as_bytes().to_vec()),

@@ -1,4 +1,4 @@
-//! Carries out the request of a caller that has logged in.
+//! Handlers for authenticated HTTP publishing requests.
 
 use std::time::Duration;
 
@@ -28,20 +28,20 @@ use super::shared::{Account, HttpShared, Room};
 const BATCH_BYTES_MAX: usize = 4 << 20;
 const BATCH_LINES_MAX: usize = 1_000;
 
-/// A batch lets the worker's other tasks run after it has parsed so much.
+/// A batch yields to other tasks after parsing this many bytes.
 const STEP_BYTES: usize = 64 << 10;
 
 /// A body up to this size counts as a part of its connection's memory.
 const SMALL_BODY_BYTES: usize = 16 << 10;
 
-/// A body gets a millisecond more for so many bytes, so a large one can come over a slow line.
+/// Extends the body timeout by 1 ms per this many bytes, to allow for slow links.
 const BODY_BYTES_PER_MILLI: usize = 16;
 
-/// Repeated lines use the quota too, so the same batch might never get further.
-const QUOTA_IN_BATCH: &str = "the user's quota is used up: repeat the batch later, with empty lines \
-                              in place of those that succeeded";
+/// Duplicate lines also use quota, so retrying the same batch might never progress.
+const QUOTA_IN_BATCH: &str = "the user's quota is exceeded: retry the batch later, with empty \
+    lines in place of those that succeeded";
 
-/// What holds for all messages of one request.
+/// Context shared by all messages of a request.
 struct Call<'a> {
     shared: &'a HttpShared,
     listener: &'a ListenerMqtt,
@@ -123,10 +123,10 @@ async fn read_body<'a>(
         let earned = Duration::from_millis((bytes.len() / BODY_BYTES_PER_MILLI) as u64);
         match timeout_at((due + earned).min(Instant::now() + from.patience()), body.frame()).await {
             Ok(Some(Ok(frame))) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
-            Ok(Some(Err(_))) => return Err(Answer::bad("the body is cut off or badly chunked")),
+            Ok(Some(Err(_))) => return Err(Answer::bad("the body is truncated or badly chunked")),
             Ok(None) => break,
             Err(_) => {
-                let text = "the body came too slowly: send all of it at once";
+                let text = "timed out reading the body: send it all at once";
                 return Err(Answer::new(StatusCode::REQUEST_TIMEOUT, text));
             }
         }
@@ -160,7 +160,7 @@ impl Call<'_> {
             return Err(Answer::bad(text));
         }
         if lines().nth(BATCH_LINES_MAX).is_some() {
-            let text = format!("a batch has at most {BATCH_LINES_MAX} lines: split it");
+            let text = format!("a batch may have at most {BATCH_LINES_MAX} lines: split it");
             return Err(Answer::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         let (mut numbers, mut refusals, mut packets) = (Vec::new(), Vec::new(), Vec::new());
@@ -197,7 +197,7 @@ impl Call<'_> {
         within: Duration,
     ) -> Result<Response, Answer> {
         check_topic(&message.topic, self.limits.topic_levels_max)?;
-        // A repeat waits where the first request did.
+        // A retry waits on the same topic as the first request.
         let [high, low] = self.key_id(1).map_or_else(random, Ok)?;
         let id = format!("{high:016x}{low:016x}");
         let own_topic = || format!("replies/{}/{id}", message.topic);
@@ -216,10 +216,10 @@ impl Call<'_> {
         let why = match link.message(within).await {
             Ok(Some(reply)) => return Ok(reply),
             Ok(None) => format!(
-                "no reply came within {within:?}: the device must publish to {topic}, and this user \
-                 needs the right to receive from there"
+                "no reply arrived within {within:?}: the device must publish to {topic}, and this \
+                 user needs permission to receive from it"
             ),
-            Err(end) => format!("the wait for its reply has ended: {}", end.message),
+            Err(end) => format!("the wait for its reply was aborted: {}", end.message),
         };
         let message = format!("the message is published, but {why}").into();
         Err(Answer { status: StatusCode::GATEWAY_TIMEOUT, message, ..published })
@@ -228,7 +228,7 @@ impl Call<'_> {
     async fn subscribe(&self, link: &mut Link, topic: &str, wanted: Wanted) -> Result<(), Answer> {
         check_topic(topic, self.limits.topic_levels_max)?;
         if ["$share/", "$stream/"].iter().any(|prefix| topic.starts_with(prefix)) {
-            return Err(Answer::bad("groups and streams are read by MQTT: name a plain topic"));
+            return Err(Answer::bad("groups and streams require MQTT: specify a plain topic"));
         }
         link.subscribe(topic, wanted).await
     }
@@ -264,7 +264,7 @@ impl Call<'_> {
         Ok((packet, terms))
     }
 
-    /// Each line has a key of its own, so a repeated batch publishes just what is missing.
+    /// Each line has its own key, so a retried batch publishes only the missing messages.
     fn key_id(&self, line: usize) -> Option<[u64; 2]> {
         Some(hash(&[self.user(), self.key?, &(line as u64).to_be_bytes()]))
     }
@@ -274,7 +274,7 @@ impl Call<'_> {
     }
 }
 
-/// 128 bits of SHA-256. They stand in the log, so all versions must agree on them.
+/// 128 bits of SHA-256. Stored in the Raft log, so it must be stable across versions.
 pub(super) fn hash(parts: &[&[u8]]) -> [u64; 2] {
     let mut context = Context::new(&SHA256);
     for part in parts {

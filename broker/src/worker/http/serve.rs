@@ -1,4 +1,4 @@
-//! One HTTP connection, from the end of its handshakes on.
+//! Serves one HTTP connection after its handshakes.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -34,13 +34,13 @@ use broker_tls::OutsideCertificate;
 /// The request line with all headers.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
-/// From an answer to the end of the next head. Load balancers keep idle connections for a minute.
+/// Time from a response to the next complete head. Load balancers idle for up to a minute.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 const HEAD_TOO_SLOW: &[u8] =
     b"HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
 
-/// What the acceptor and the handshakes know of a client.
+/// Client details from the acceptor and handshakes.
 pub(in crate::worker) struct Peer {
     pub(in crate::worker) listener: ListenerId,
     pub(in crate::worker) address: Option<SocketAddr>,
@@ -49,17 +49,17 @@ pub(in crate::worker) struct Peer {
     pub(in crate::worker) place: ConnectionPermit,
 }
 
-/// What lasts from one request to the next.
+/// State kept between requests.
 pub(super) struct Connection {
     pub(super) worker: Rc<Worker>,
     pub(super) peer: Peer,
     pub(super) chain: Arc<[CertificateDer<'static>]>,
-    /// Told when the engine ends the login: for a drain, a ban, or a changed user.
+    /// Notified when the engine ends the login because of a drain, ban or user change.
     pub(super) closing: Arc<Notify>,
     pub(super) has_unread_body: Cell<bool>,
     /// The last request's login, with the hash of its `Authorization`.
     login: Cell<Option<(Option<[u64; 2]>, Link)>>,
-    /// When the client's time is up. `None` during a request, whose steps have their own limits.
+    /// The client's deadline. `None` during a request, whose steps have their own timeouts.
     due: Cell<Option<Instant>>,
 }
 
@@ -83,14 +83,14 @@ pub(in crate::worker) fn start(
         match transport.into_stream() {
             Ok((stream, None)) => connection.run(stream).await,
             Ok((stream, Some(tls))) => connection.run(TlsStream { stream, tls }).await,
-            Err(error) => tracing::warn!(%error, "a socket can't be watched, closing it"),
+            Err(error) => tracing::warn!(%error, "cannot poll a socket, closing it"),
         }
         drop(slot);
     });
 }
 
 impl Connection {
-    /// The time for a first head, and for a body: that of an MQTT client for its CONNECT.
+    /// Timeout for the first head and for a body; equals the MQTT connect timeout.
     pub(super) fn patience(&self) -> Duration {
         Duration::from_millis(self.worker.shared.engine.connect_timeout_millis())
     }
@@ -134,7 +134,7 @@ impl Connection {
         }
     }
 
-    /// Waits until the client has missed a deadline, and gives that.
+    /// Waits until the client misses a deadline, and returns that deadline.
     async fn overdue(&self) -> Instant {
         loop {
             match self.due.get() {
@@ -165,8 +165,8 @@ impl Connection {
         Ok((INERT, close, method.map(|method| [(ALLOW, method)]), response).into_response())
     }
 
-    /// The last request's login if this one shows the same proof, or else a new one. A proxy sends the
-    /// requests of many users over one connection.
+    /// Reuses the previous login if the credentials match, or logs in again. A proxy sends many
+    /// users' requests over one connection.
     async fn log_in(&self, head: &Parts) -> Result<(Option<[u64; 2]>, Link), Answer> {
         request::screen(head)?;
         let proof = request::single(&head.headers, "authorization")?;

@@ -1,4 +1,4 @@
-//! What the HTTP connections of all workers share: users' quotas, the memory for bodies, and counters.
+//! HTTP publishing state shared by all workers: user quotas, body memory and counters.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,13 +12,13 @@ use super::answer::Answer;
 use broker_process::sync::lock;
 use broker_services::http::PublishCounters;
 
-/// The bytes of all large bodies. A user gets more while it holds less than is free.
+/// Memory budget for large bodies. A user may reserve more while holding less than is free.
 const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// The fewest meters at which those at rest are removed.
+/// Idle meters are pruned only from this count.
 const METERS_MIN: usize = 1_024;
 
-/// Whose quota a request uses: a user's on one listener. Anonymous callers go by their address.
+/// The quota key: a user on one listener, or the address of an anonymous caller.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Account {
     pub(super) listener: u8,
@@ -26,7 +26,7 @@ pub(super) struct Account {
     pub(super) address: Option<IpAddr>,
 }
 
-/// What the HTTP connections of all workers share.
+/// State shared by the HTTP connections of all workers.
 #[derive(Debug, Default)]
 pub struct HttpShared {
     meters: Mutex<Meters>,
@@ -34,7 +34,7 @@ pub struct HttpShared {
     pub(crate) counters: Arc<PublishCounters>,
 }
 
-/// A meter comes to rest within half a minute, which bounds their number.
+/// Meters become idle within 30 seconds, which bounds their number.
 #[derive(Debug, Default)]
 struct Meters {
     by_account: HashMap<Account, RateLimit>,
@@ -47,7 +47,7 @@ struct Bodies {
     bytes: usize,
 }
 
-/// Memory for a body, until it is dropped.
+/// A memory reservation for a body, released on drop.
 pub(super) struct Room<'a> {
     shared: &'a HttpShared,
     account: &'a Account,
@@ -70,13 +70,13 @@ impl HttpShared {
         }
         let meter = meters.by_account.entry(account.clone()).or_insert_with(|| quotas.clone());
         meter.try_charge(now, quotas, bytes).map_err(|free_at| {
-            let text = "the user's quota of messages or bytes a second is used up: slow down";
+            let text = "the user's quota of messages or bytes per second is exceeded: slow down";
             let retry_after = Some(free_at.since(now).div_ceil(1_000));
             Answer { retry_after, ..Answer::new(StatusCode::TOO_MANY_REQUESTS, text) }
         })
     }
 
-    /// Memory for a body of at most so many bytes.
+    /// Reserves memory for a body of up to this size.
     pub(super) fn room<'a>(
         &'a self,
         account: &'a Account,
@@ -84,7 +84,7 @@ impl HttpShared {
     ) -> Result<Room<'a>, Answer> {
         let mut bodies = lock(&self.bodies);
         if bodies.by_account.get(account).unwrap_or(&0) + bodies.bytes >= BODY_BYTES_MAX {
-            return Err(Answer::unavailable("too many large requests are under way: try again"));
+            return Err(Answer::unavailable("too many large requests are in progress: try again"));
         }
         bodies.bytes += bytes;
         *bodies.by_account.entry(account.clone()).or_default() += bytes;

@@ -1,7 +1,7 @@
-//! What carries a client's bytes: a stream socket, with TLS or not, with WebSocket or not.
+//! Client transports: a stream socket with optional TLS and WebSocket layers.
 //!
-//! Layer: below the worker's sockets. IO; knows no MQTT. Nothing here waits: reads are handed in
-//! by the socket, writes take what goes.
+//! Layer: below the worker's sockets. IO, independent of MQTT. Nothing here blocks: the socket
+//! supplies input, and writes may be partial.
 
 mod stream;
 mod tls;
@@ -20,9 +20,9 @@ pub(super) use tls_handshake::TlsStream;
 pub(super) use websocket::WebSocket;
 pub(super) use wire::Wire;
 
-/// A socket that takes bytes.
+/// A writable socket.
 trait Sink {
-    /// Writes what goes without waiting.
+    /// Writes without blocking.
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize>;
 }
 
@@ -30,7 +30,7 @@ trait Sink {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
     Open,
-    /// It has said that it sends no more: TLS's `close_notify` or WebSocket's Close.
+    /// The client sent a TLS `close_notify` or WebSocket Close.
     Closed,
 }
 
@@ -50,7 +50,7 @@ impl Transport {
         Self { wire, tls, websocket }
     }
 
-    /// The certificates that the client showed, in this handshake or in the one that it resumed.
+    /// The client's certificate chain, from this handshake or the resumed session.
     pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
         match (&self.tls, &self.wire) {
             (Some(tls), _) => tls.state().peer_certificates().unwrap_or_default(),
@@ -59,7 +59,7 @@ impl Transport {
         }
     }
 
-    /// Has the runtime watch the socket again, for a client that speaks HTTP.
+    /// Re-registers the socket with the runtime, for an HTTP client.
     pub(super) fn into_stream(self) -> io::Result<(Stream, Option<Box<Tls>>)> {
         let socket = match self.wire {
             Wire::Kernel(it) if it.local_addr()?.is_unix() => ClientSocket::Unix(it.into()),
@@ -69,10 +69,10 @@ impl Transport {
         Ok((socket.try_into()?, self.tls))
     }
 
-    /// Takes bytes as the socket gave them and hands out the client's, in one or more pieces.
+    /// Decodes raw socket data and passes the content to `take` in chunks.
     ///
     /// # Errors
-    /// The client broke TLS or WebSocket.
+    /// A TLS or WebSocket protocol violation.
     pub(super) fn read(&mut self, raw: &mut [u8], mut take: impl FnMut(&[u8])) -> io::Result<Side> {
         let side = match (&mut self.tls, &mut self.websocket) {
             (None, None) => {
@@ -91,19 +91,18 @@ impl Transport {
                 if below == Side::Closed { Ok(below) } else { side }
             }
         };
-        // An alert, the answer to a key update or a ping; what finds no room goes with the next
-        // write.
+        // Send any alert, key update or pong. The remainder goes with the next write.
         let _ = self.flush();
         if self.websocket.as_ref().is_some_and(|websocket| websocket.is_overfull()) {
-            return Err(io::Error::other("the client pings and does not read"));
+            return Err(io::Error::other("the client sends pings but does not read"));
         }
         side
     }
 
-    /// Hands out what the client sent right behind its TLS handshake.
+    /// Passes on data received immediately after the TLS handshake.
     ///
     /// # Errors
-    /// The client broke WebSocket.
+    /// A WebSocket protocol violation.
     pub(super) fn read_early(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let early = self.tls.as_mut().map(|tls| std::mem::take(&mut tls.early));
         let Some(early) = early.filter(|early| !early.is_empty()) else { return Ok(()) };
@@ -114,7 +113,7 @@ impl Transport {
         Ok(())
     }
 
-    /// Writes from `bytes` what goes without waiting; the number that needs not be given again.
+    /// Writes without blocking and returns the number of bytes accepted.
     ///
     /// # Errors
     /// `WouldBlock` when nothing could be taken; anything else means that the socket is broken.
@@ -127,13 +126,13 @@ impl Transport {
         let Some(websocket) = &mut self.websocket else { return Ok(0) };
         let taken = websocket.write(bytes)?;
         match self.flush() {
-            // What was taken lies in the layers' buffers: `has_pending` says so.
+            // The accepted bytes are buffered, as `has_pending` reports.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(taken),
             other => other.map(|()| taken),
         }
     }
 
-    /// Whether bytes that were taken still wait for the socket.
+    /// Whether accepted bytes are still buffered.
     pub(super) fn has_pending(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.has_unsent())
             || self.websocket.as_ref().is_some_and(|websocket| !websocket.pending().is_empty())
@@ -159,8 +158,7 @@ impl Transport {
         }
     }
 
-    /// Tells the client, in every layer, that no more bytes come. What finds no room is not told:
-    /// the client is gone or does not read.
+    /// Closes the write side of every layer. Best effort: the client may be gone or not reading.
     pub(super) fn shut_down(&mut self) {
         if let Some(websocket) = &mut self.websocket {
             websocket.close();

@@ -1,4 +1,4 @@
-//! A client's socket, TCP or Unix, during its handshakes. The runtime watches it. IO.
+//! A TCP or Unix client socket during its handshakes, polled by the runtime. IO.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -22,7 +22,7 @@ pub(in crate::worker) enum Stream {
 impl TryFrom<ClientSocket> for Stream {
     type Error = io::Error;
 
-    /// Has this thread's runtime watch the socket.
+    /// Registers the socket with this thread's runtime.
     fn try_from(socket: ClientSocket) -> io::Result<Self> {
         match socket {
             ClientSocket::Tcp(tcp) => TcpStream::from_std(tcp).map(Self::Tcp),
@@ -33,7 +33,7 @@ impl TryFrom<ClientSocket> for Stream {
 }
 
 impl Stream {
-    /// Where the other side is; `None` of a Unix socket, and where it is gone.
+    /// The peer address; `None` for a Unix socket or a disconnected peer.
     pub(in crate::worker) fn address(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(tcp) => tcp.peer_addr().ok(),
@@ -41,7 +41,7 @@ impl Stream {
         }
     }
 
-    /// Ready when the socket takes bytes again or is broken.
+    /// Ready when the socket is writable or has failed.
     pub(super) fn poll_write_ready(&self, context: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Tcp(tcp) => tcp.poll_write_ready(context).map(drop),
@@ -59,10 +59,9 @@ impl Stream {
         }
     }
 
-    /// Waits until a client over TCP has closed its side, also while its bytes are unread. Only Linux
-    /// tells that; elsewhere it waits for ever.
+    /// Waits for a TCP half-close, even with unread input. Resolves only on Linux.
     pub(in crate::worker) async fn closed(&self) {
-        // Urgent data is not watched for, so the close is all that this interest hears of.
+        // Urgent data is not registered, so only a close triggers this interest.
         #[cfg(target_os = "linux")]
         if let Self::Tcp(tcp) = self
             && tcp.ready(tokio::io::Interest::PRIORITY).await.is_ok_and(|is| is.is_read_closed())
@@ -72,7 +71,7 @@ impl Stream {
         std::future::pending().await
     }
 
-    /// Tells the client that no more bytes come. Fails only where it is gone already.
+    /// Shuts down the write side. Fails only if the client has disconnected.
     pub(super) fn shut_down(&self) -> io::Result<()> {
         match self {
             Self::Tcp(tcp) => SockRef::from(tcp).shutdown(Shutdown::Write),
@@ -126,7 +125,7 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // The kernel sends by itself.
+        // The kernel needs no flush.
         Poll::Ready(Ok(()))
     }
 

@@ -14,14 +14,13 @@ use rustls::{CommonState, ServerConfig};
 
 use super::{Side, Sink};
 
-/// The most bytes that wait for the rest of their record or handshake message. The buffered API has
-/// the same limit.
+/// Buffer limit for an incomplete record or handshake message, as in the buffered API.
 const INCOMPLETE_BYTES_MAX: usize = 0xFFFF;
 
-/// The most plaintext that one write takes, and so about the most that waits for a full socket.
+/// Maximum plaintext per write, and so roughly the most buffered for a full socket.
 const WRITE_BYTES_MAX: usize = 64 * 1024;
 
-/// What the records of one write add to it, at most. A key update asks for more.
+/// Maximum record overhead per write. A key update needs more.
 const WRITE_OVERHEAD_BYTES: usize = 128;
 
 /// The server's side of one TLS connection.
@@ -29,9 +28,9 @@ pub(in crate::worker) struct Tls {
     connection: UnbufferedServerConnection,
     /// The start of a record or handshake message. rustls must get it again at every call.
     incomplete: Vec<u8>,
-    /// Records that the socket has not taken yet.
+    /// Records not yet written to the socket.
     pub(super) unsent: Vec<u8>,
-    /// Plaintext that came before the engine knew the connection.
+    /// Plaintext received before the connection was registered with the engine.
     pub(super) early: Vec<u8>,
     client: Side,
     /// After a fatal error nothing is decrypted or encrypted. rustls leaves that to its caller.
@@ -50,7 +49,7 @@ impl Tls {
         }))
     }
 
-    /// What the handshake has settled.
+    /// The negotiated connection state.
     pub(in crate::worker) fn state(&self) -> &CommonState {
         &self.connection
     }
@@ -60,13 +59,13 @@ impl Tls {
         self.client
     }
 
-    /// Takes bytes of the socket and hands out their plaintext. Answers wait for [`Self::flush`].
+    /// Decrypts socket data into `take`. Responses are buffered until [`Self::flush`].
     ///
     /// # Errors
-    /// The client broke TLS, now or earlier.
+    /// A current or earlier TLS protocol violation.
     pub(super) fn decrypt(&mut self, raw: &mut [u8], take: impl FnMut(&[u8])) -> io::Result<Side> {
         if self.has_failed {
-            return Err(invalid("TLS has failed before"));
+            return Err(invalid("TLS has already failed"));
         }
         let decrypted = self.join_and_process(raw, take);
         if decrypted.is_err() {
@@ -94,7 +93,7 @@ impl Tls {
         }
     }
 
-    /// Processes all whole records. Gives the number of bytes that are done with.
+    /// Processes all complete records. Returns the number of bytes consumed.
     fn process(&mut self, bytes: &mut [u8], mut take: impl FnMut(&[u8])) -> io::Result<usize> {
         let mut used = 0;
         loop {
@@ -123,9 +122,9 @@ impl Tls {
         Ok(if self.client == Side::Closed { bytes.len() } else { used })
     }
 
-    /// Takes the alert that tells the client of a fatal error.
+    /// Queues the alert for a fatal error.
     fn take_alert(&mut self) {
-        // rustls hands out what it has queued before it looks at any input.
+        // rustls emits queued output before it processes input.
         while self.connection.wants_write()
             && let Ok(ConnectionState::EncodeTlsData(record)) =
                 self.connection.process_tls_records(&mut []).state
@@ -134,7 +133,7 @@ impl Tls {
         }
     }
 
-    /// Appends the records that `seal` makes of about so many bytes.
+    /// Appends the records that `seal` produces, given their approximate size.
     fn seal(
         &mut self,
         bytes: usize,
@@ -160,7 +159,7 @@ impl Tls {
         }
     }
 
-    /// Encrypts and writes what goes without waiting. What was taken and not written waits here.
+    /// Encrypts and writes without blocking, buffering any accepted but unwritten data.
     ///
     /// # Errors
     /// `WouldBlock` when nothing could be taken; anything else means that the socket is broken.
@@ -179,7 +178,7 @@ impl Tls {
         !self.unsent.is_empty()
     }
 
-    /// Writes records until none is left or the socket takes no more.
+    /// Writes records until none is left or the socket would block.
     pub(super) fn flush(&mut self, stream: &impl Sink) -> io::Result<()> {
         while self.has_unsent() {
             let written = stream.try_write(&self.unsent)?;
@@ -189,7 +188,7 @@ impl Tls {
         Ok(())
     }
 
-    /// Sends `close_notify`, if the socket has room for it.
+    /// Sends `close_notify` if the socket is writable.
     pub(super) fn close(&mut self, stream: &impl Sink) {
         let _ = self.seal(0, |traffic, out| traffic.queue_close_notify(out));
         let _ = self.flush(stream);
@@ -200,7 +199,7 @@ type Traffic<'a> = WriteTraffic<'a, ServerConnectionData>;
 
 fn append(mut record: EncodeTlsData<'_, ServerConnectionData>, unsent: &mut Vec<u8>) {
     let start = unsent.len();
-    // The first call only tells the size.
+    // The first call only returns the required size.
     while let Err(EncodeError::InsufficientSize(size)) = record.encode(&mut unsent[start..]) {
         unsent.resize(start + size.required_size, 0);
     }

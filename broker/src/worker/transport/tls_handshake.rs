@@ -1,4 +1,4 @@
-//! A TLS connection until the worker's reader takes it over: its handshake, and WebSocket's within it. IO.
+//! An async TLS stream for the TLS and WebSocket handshakes, before the reader takes over. IO.
 
 use std::future::poll_fn;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{Side, Stream, Tls};
 
-/// Bytes read at a time. They also bound the plaintext that waits behind a handshake.
+/// The read size, which also bounds the plaintext buffered after a handshake.
 const READ_BYTES: usize = 4_096;
 
 /// A stream with TLS.
@@ -23,7 +23,7 @@ pub(in crate::worker) struct TlsStream {
 }
 
 impl TlsStream {
-    /// Shakes hands.
+    /// Performs the TLS handshake.
     ///
     /// # Errors
     /// rustls's error or its cause. `UnexpectedEof` means that the client has left.
@@ -68,13 +68,13 @@ impl TlsStream {
         let decrypted = self.tls.decrypt(raw, |bytes| early.extend_from_slice(bytes));
         self.tls.early = early;
         if decrypted.is_err() {
-            // The alert that says why.
+            // Send the alert.
             let _ = self.tls.flush(&self.stream);
         }
         decrypted.map(drop)
     }
 
-    /// Repeats a write until the socket has room for it.
+    /// Retries a write until the socket is writable.
     fn poll_with_room<T>(
         &mut self,
         context: &mut Context<'_>,

@@ -1,8 +1,8 @@
-//! MQTT in WebSocket messages: frames in, packets' bytes out, and the other way. No IO: what is to
-//! be sent is gathered. Spec: MQTT 5.0 section 6, RFC 6455 section 5.
+//! WebSocket framing for MQTT. No IO: output is buffered. Spec: MQTT 5.0 section 6, RFC 6455
+//! section 5.
 //!
-//! What a frame holds is handed on as it arrives, however long the frame and the message: nothing is
-//! kept for it, and MQTT's own limits hold, with MQTT's own answers.
+//! Payloads are streamed without buffering, whatever the frame or message length, so MQTT's own
+//! limits and error responses apply.
 
 use std::io;
 
@@ -10,25 +10,25 @@ use bytes::{Buf as _, BufMut as _, BytesMut};
 
 use super::Side;
 
-/// Payload of the frames sent: small enough that what a slow client leaves waiting is bounded.
+/// Maximum outgoing frame payload, which bounds buffering for a slow client.
 const FRAME_BYTES_MAX: usize = 64 * 1024;
-/// Room kept for the next frames while nothing waits.
+/// Buffer capacity retained while idle.
 const SPARE_BYTES_MAX: usize = 4 * 1024;
-/// What may wait for a client that does not read: a frame of its own, and answers to its pings.
+/// Output limit for a client that does not read: one data frame plus pongs.
 const PENDING_BYTES_MAX: usize = FRAME_BYTES_MAX + 32 * 1024;
 /// Payload unmasked at a time; most devices' frames are smaller.
 const PIECE_BYTES: usize = 4 * 1024;
 /// The longest header of a client's frame: two bytes, eight of length, four of mask.
 const HEADER_BYTES_MAX: usize = 14;
-/// The longest payload of a frame that is not data. RFC 6455 section 5.5.
+/// Maximum control frame payload. RFC 6455 section 5.5.
 const CONTROL_BYTES_MAX: u64 = 125;
 
-/// First byte of the frames sent: whole messages.
+/// First byte of outgoing frames, which are unfragmented.
 const BINARY: u8 = 0x82;
 const CLOSE: u8 = 0x88;
 const PONG: u8 = 0x8A;
 
-/// What a frame is for. RFC 6455 section 5.2.
+/// The frame type. RFC 6455 section 5.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Data,
@@ -43,19 +43,19 @@ struct Frame {
     kind: Kind,
     /// Bytes of payload that have not arrived.
     left: u64,
-    /// For the next byte first.
+    /// Rotated so that index 0 applies to the next byte.
     mask: [u8; 4],
 }
 
-/// A WebSocket connection behind its handshake.
+/// An established WebSocket connection.
 #[derive(Debug, Default)]
 pub(in crate::worker) struct WebSocket {
-    /// The header of the next frame, as far as it is there.
+    /// The partially received header of the next frame.
     header: Vec<u8>,
     frame: Option<Frame>,
-    /// A message has begun whose last frame has not come.
+    /// A fragmented message is in progress.
     is_in_message: bool,
-    /// Payload of a control frame, as far as it is there.
+    /// The partially received payload of a control frame.
     control: Vec<u8>,
     has_closed: bool,
     has_sent_close: bool,
@@ -64,8 +64,7 @@ pub(in crate::worker) struct WebSocket {
 }
 
 impl WebSocket {
-    /// Takes bytes from the client and hands out what the messages hold. Answers to pings and to a
-    /// Close are gathered.
+    /// Decodes client data and passes on message payloads. Buffers replies to Ping and Close.
     ///
     /// # Errors
     /// The client broke the protocol, or sent text. [MQTT-6.0.0-1]
@@ -96,7 +95,7 @@ impl WebSocket {
         }
     }
 
-    /// Reads the rest of a frame's header; `None` when it is not all there.
+    /// Reads the rest of a frame header; `None` if it is incomplete.
     fn read_header(&mut self, bytes: &mut &[u8]) -> io::Result<Option<Frame>> {
         while let [next, rest @ ..] = *bytes {
             self.header.push(*next);
@@ -116,33 +115,33 @@ impl WebSocket {
         let broken = |text: &'static str| Err(io::Error::other(text));
         let (is_last, opcode) = (first & 0x80 != 0, first & 0x0F);
         if first & 0x70 != 0 {
-            return broken("a WebSocket frame of an extension that was not agreed on");
+            return broken("a WebSocket frame uses an extension that was not negotiated");
         }
         if second & 0x80 == 0 {
-            return broken("a WebSocket frame of a client without mask");
+            return broken("a WebSocket client frame is not masked");
         }
         let (fields, mask) = self.header.split_at(self.header.len() - 4);
         let long = fields[2..].iter().fold(0, |sum: u64, byte| sum << 8 | u64::from(*byte));
         let left = if fields.len() > 2 { long } else { u64::from(second & 0x7F) };
         if left > i64::MAX as u64 {
-            return broken("a WebSocket frame longer than any may be");
+            return broken("a WebSocket frame exceeds the maximum length");
         }
         let kind = match opcode {
-            1 => return broken("a text message where MQTT takes binary ones"),
+            1 => return broken("received a text message, but MQTT requires binary"),
             // A packet may span messages, and a message may hold several packets. [MQTT-6.0.0-2]
             0 | 2 if self.is_in_message != (opcode == 0) => {
-                return broken("a WebSocket message begins within another, or goes on without one");
+                return broken("a WebSocket continuation frame is missing or unexpected");
             }
             0 | 2 => Kind::Data,
             8 => Kind::Close,
             9 => Kind::Ping,
             10 => Kind::Pong,
-            _ => return broken("a WebSocket frame of an unknown kind"),
+            _ => return broken("a WebSocket frame has an unknown opcode"),
         };
         match kind {
             Kind::Data => self.is_in_message = !is_last,
             _ if !is_last || left > CONTROL_BYTES_MAX => {
-                return broken("a WebSocket control frame in pieces, or too long");
+                return broken("a WebSocket control frame is fragmented or too long");
             }
             _ => self.control.clear(),
         }
@@ -167,7 +166,7 @@ impl WebSocket {
         }
     }
 
-    /// Answers a frame that is for WebSocket itself.
+    /// Responds to a control frame.
     fn end_frame(&mut self, kind: Kind) {
         match kind {
             Kind::Data | Kind::Pong => {}
@@ -180,7 +179,7 @@ impl WebSocket {
                 self.has_closed = true;
                 let payload = std::mem::take(&mut self.control);
                 if !std::mem::replace(&mut self.has_sent_close, true) {
-                    // The client's own code comes back to it. RFC 6455 section 5.5.1.
+                    // Echo the client's status code. RFC 6455 section 5.5.1.
                     self.put(CLOSE, payload.get(..2).unwrap_or_default());
                 }
             }
@@ -205,7 +204,7 @@ impl WebSocket {
         self.out.put_slice(payload);
     }
 
-    /// Frames some of `bytes`; the number of those taken.
+    /// Frames a prefix of `bytes` and returns its length.
     ///
     /// # Errors
     /// The connection is closing.
@@ -218,19 +217,19 @@ impl WebSocket {
         Ok(taken)
     }
 
-    /// Gathers a Close, if none was.
+    /// Queues a Close frame, at most once.
     pub(super) fn close(&mut self) {
         if !std::mem::replace(&mut self.has_sent_close, true) {
             self.put(CLOSE, &[]);
         }
     }
 
-    /// What waits to be sent.
+    /// The buffered output.
     pub(super) fn pending(&self) -> &[u8] {
         &self.out
     }
 
-    /// So much of what waited is on its way.
+    /// Removes sent bytes from the output buffer.
     pub(super) fn sent(&mut self, bytes: usize) {
         self.out.advance(bytes.min(self.out.len()));
         if self.out.is_empty() && self.out.capacity() > SPARE_BYTES_MAX {
@@ -238,14 +237,14 @@ impl WebSocket {
         }
     }
 
-    /// Whether more waits than a client that reads ever leaves: one that only pings and never
-    /// reads must not fill the memory.
+    /// Whether the output limit is exceeded. A client that pings but never reads must not exhaust
+    /// memory.
     pub(super) fn is_overfull(&self) -> bool {
         self.out.len() > PENDING_BYTES_MAX
     }
 }
 
-/// How long a client's header with this second byte is.
+/// The length of a client frame header, given its second byte.
 const fn header_bytes(second: u8) -> usize {
     match second & 0x7F {
         126 => HEADER_BYTES_MAX - 6,

@@ -1,4 +1,4 @@
-//! A client's socket after its handshakes. The worker's poller watches it, and the runtime doesn't. IO.
+//! A client socket after its handshakes, polled by the worker's poller instead of the runtime. IO.
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
@@ -11,7 +11,7 @@ use tokio::io::ReadBuf;
 use super::{Sink, Stream};
 use broker_cluster::threads::{ClientSocket, MemorySocket};
 
-/// A stream socket that never waits.
+/// A non-blocking stream socket.
 pub(in crate::worker) enum Wire {
     /// TCP or Unix.
     Kernel(socket2::Socket),
@@ -31,7 +31,7 @@ impl From<ClientSocket> for Wire {
 impl TryFrom<Stream> for Wire {
     type Error = io::Error;
 
-    /// Ends the runtime's watch.
+    /// Deregisters the socket from the runtime.
     fn try_from(stream: Stream) -> io::Result<Self> {
         Ok(match stream {
             Stream::Tcp(tcp) => Self::Kernel(tcp.into_std()?.into()),
@@ -59,17 +59,17 @@ impl Wire {
         if let Self::Kernel(socket) = self { Some(socket) } else { None }
     }
 
-    /// What the poller watches; `None` for a client in memory.
+    /// The descriptor to poll; `None` for an in-memory client.
     pub(in crate::worker) fn descriptor(&self) -> Option<RawFd> {
         Some(self.kernel()?.as_raw_fd())
     }
 
-    /// Where the other side is; `None` of a Unix socket, and where it is gone.
+    /// The peer address; `None` for a Unix socket or a disconnected peer.
     pub(in crate::worker) fn address(&self) -> Option<SocketAddr> {
         self.kernel()?.peer_addr().ok()?.as_socket()
     }
 
-    /// Reads what is there. Only a client in memory needs a waker.
+    /// Reads available data. Only an in-memory client needs a waker.
     pub(in crate::worker) fn try_read(
         &self,
         buffer: &mut [u8],
@@ -87,15 +87,15 @@ impl Wire {
         }
     }
 
-    /// Has the kernel drop what the client has not taken when it takes nothing for so long. A Unix
-    /// socket refuses that, and drops it with the close.
+    /// Makes the kernel drop unsent data after `timeout` without progress. Unix sockets do not
+    /// support this, and drop it on close.
     pub(in crate::worker) fn give_up_after(&self, timeout: Duration) {
         if let Some(Err(error)) = self.kernel().map(|it| it.set_tcp_user_timeout(Some(timeout))) {
-            tracing::debug!(%error, "the kernel's own timeout stays");
+            tracing::debug!(%error, "cannot set the TCP user timeout");
         }
     }
 
-    /// Tells the client that no more bytes come, unless it is gone.
+    /// Shuts down the write side, if still connected.
     pub(super) fn shut_down(&self) {
         match self {
             Self::Kernel(socket) => drop(socket.shutdown(Shutdown::Write)),

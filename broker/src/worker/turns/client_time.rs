@@ -1,4 +1,4 @@
-//! The connect timeout of one client. It stands still while the client waits for its turn.
+//! A client's connect timeout, which is paused while its handshake is queued.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Shortest time between two looks at a clock that stands still.
+/// Minimum interval between checks of a paused timeout.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
-/// How much of its time a client has used.
+/// The elapsed part of a client's connect timeout.
 #[derive(Debug)]
 pub(in crate::worker) struct ClientTime {
     accepted: Instant,
-    /// For its turns, but for a wait that goes on.
+    /// Time spent queued, excluding the current wait.
     waited: Cell<Duration>,
     waits_since: Cell<Option<Instant>>,
 }
@@ -23,7 +23,7 @@ impl ClientTime {
         Self { accepted: accepted.into(), waited: Cell::default(), waits_since: Cell::default() }
     }
 
-    /// How long it has waited for its turns.
+    /// Total time spent queued.
     pub(in crate::worker) fn waited(&self) -> Duration {
         self.waited.get()
     }
@@ -43,7 +43,7 @@ impl ClientTime {
         until.saturating_duration_since(self.accepted).saturating_sub(self.waited.get())
     }
 
-    /// Runs `work`; `None`: the client has used `limit` before it was done.
+    /// Runs `work`; `None` if the client exceeds `limit` first.
     pub(in crate::worker) async fn within<T>(
         &self,
         limit: Duration,

@@ -1,12 +1,11 @@
-//! TLS handshakes take turns, a few steps at a time.
+//! Schedules TLS handshakes in small batches of steps.
 //!
-//! A step costs up to a millisecond of arithmetic. In a storm of connects they would otherwise fill
-//! the thread and starve the clients who are in. So after some steps sockets, messages of other threads
-//! and timers have their turn, and then the next steps, in the order of [`queue`]. Waiting for a client
-//! costs nothing, so one that dawdles takes nobody's place.
+//! A step costs up to 1 ms of CPU, so a connection storm could starve connected clients. After each
+//! batch the worker serves sockets, inter-thread messages and timers, then continues in [`queue`]
+//! order. Waiting for client data is free, so a slow client delays no others.
 //!
-//! A client that waits is told nothing, and its connect timeout stands still. One that leaves meanwhile
-//! costs no arithmetic. No handshake begins while the broker is busy with the logins of earlier ones.
+//! A queued client receives nothing, and its connect timeout is paused. If it disconnects, it costs
+//! no cryptography. No handshake starts while the broker is busy with earlier logins.
 
 mod client_time;
 mod queue;
@@ -30,25 +29,25 @@ use super::signal::Signal;
 use super::state::Worker;
 use broker_cluster::threads::Admission;
 
-/// Handshake steps in one turn: what a message of a client who is in waits for at most.
+/// Handshake steps per batch, which bounds the delay for connected clients.
 const STEPS_PER_TURN: u32 = 4;
 
-/// Steps after the first that go before new handshakes. A handshake needs one to three; a client that
-/// sends its bytes one by one queues again among the new ones.
+/// Follow-up steps that take priority over new handshakes. A handshake needs one to three; a client
+/// that trickles bytes is requeued with the new ones.
 const STEPS_PREFERRED: u32 = 8;
 
-/// Wait before the next look at a broker that is busy with logins.
+/// Poll interval while the broker is busy with logins.
 const BUSY_PAUSE: Duration = Duration::from_millis(1);
 
-/// A client that leaves after it has waited this long has most likely lost patience.
+/// A client that disconnects after waiting this long has probably timed out.
 const LONG_WAIT: Duration = Duration::from_secs(1);
 
 /// A handshake ended without the client's fault.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Abandoned {
-    #[error("the client left before its turn")]
+    #[error("the client disconnected while queued")]
     Left,
-    #[error("too many handshakes of the client's address wait")]
+    #[error("too many handshakes are queued for the client's address")]
     NoRoom,
 }
 
@@ -60,20 +59,20 @@ pub(super) fn is_abandoned(error: &io::Error, time: &ClientTime) -> bool {
         || (has_left && time.waited() >= LONG_WAIT)
 }
 
-/// Whose handshake it is.
+/// The client of a pending handshake.
 pub(super) struct Newcomer<'a> {
     pub(super) address: Option<IpAddr>,
     pub(super) time: &'a ClientTime,
 }
 
-/// What is left of this turn, and who waits for the next ones.
+/// The current batch's remaining steps, and the queued handshakes.
 #[derive(Debug)]
 pub(super) struct Handshakes {
     steps_left: Cell<u32>,
     queue: RefCell<Queue<Waker>>,
-    /// Somebody waits.
+    /// Set when a handshake is queued.
     is_waited_for: Signal,
-    /// That of the process; the first client brings it.
+    /// The process-wide admission control, set by the first client.
     admission: OnceCell<Arc<Admission>>,
 }
 
@@ -88,7 +87,7 @@ impl Default for Handshakes {
     }
 }
 
-/// A place in the queue, given up when dropped.
+/// A queue entry, removed on drop.
 struct Held<'a> {
     handshakes: &'a Handshakes,
     place: Place,
@@ -121,10 +120,10 @@ impl Handshakes {
         }
     }
 
-    /// Drives a handshake that may begin, a step at a time; `step_taken` sees to it that the pass ends.
+    /// Drives an admitted handshake step by step; `step_taken` schedules the flush.
     ///
     /// # Errors
-    /// That of the handshake, or [`Abandoned`].
+    /// The handshake's error, or [`Abandoned`].
     pub(super) async fn drive<T>(
         &self,
         who: &Newcomer<'_>,
@@ -152,7 +151,7 @@ impl Handshakes {
         }
     }
 
-    /// Waits for one step: among the new handshakes of a site or, without one, before them.
+    /// Waits for one step: as a new handshake from `site`, or with priority if `None`.
     async fn turn(&self, site: Option<Site>, time: &ClientTime) -> io::Result<()> {
         let is_next = match site {
             Some(_) => self.queue.borrow().is_empty() && self.may_begin(),
@@ -181,7 +180,7 @@ impl Handshakes {
         self.admission.get().is_none_or(|admission| !admission.is_busy(0))
     }
 
-    /// Begins a new turn, and gives its steps to those who are next. Whether anybody got one.
+    /// Starts a batch and assigns its steps. Returns whether any was assigned.
     fn begin_turn(&self) -> bool {
         let (mut left, may_begin) = (STEPS_PER_TURN, self.may_begin());
         while left > 0
@@ -194,13 +193,13 @@ impl Handshakes {
         left < STEPS_PER_TURN
     }
 
-    /// Gives turns for as long as it is polled, and tells how many wait as far as they count as load.
+    /// Schedules batches until dropped, and reports the queued handshakes that count as load.
     async fn give_turns(&self, tell_load: impl Fn(usize)) {
         loop {
             self.is_waited_for.wait().await;
             while !self.queue.borrow().is_empty() {
                 tell_load(self.queue.borrow().load());
-                // Back when nothing else is ready, and the system has been asked what is new.
+                // Resumes after other ready tasks have run and IO has been polled.
                 tokio::task::yield_now().await;
                 if !self.begin_turn() {
                     tokio::time::sleep(BUSY_PAUSE).await;
@@ -211,7 +210,7 @@ impl Handshakes {
     }
 }
 
-/// Gives the handshakes that wait their turns, for as long as it is polled.
+/// Runs the handshake scheduler until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
     worker.handshakes.give_turns(|load| worker.handle.counters.set_handshakes_waiting(load)).await;
 }

@@ -1,8 +1,8 @@
-//! The order in which waiting handshakes go on. Pure.
+//! A fair queue for pending handshakes. Pure.
 //!
-//! Those that have begun come first: work is in them, and their client's time runs. New ones go in
-//! rounds. A round has one handshake of each address, in the order of their arrival. So clients with
-//! addresses of their own are served as they came, and a crowd behind one address holds up nobody else.
+//! Handshakes in progress come first: they have already used CPU, and their timeouts are running.
+//! New ones are served round-robin by address, in arrival order. Clients with distinct addresses
+//! are thus served FIFO, and many clients behind one address delay no others.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -10,18 +10,17 @@ use std::net::IpAddr;
 
 use broker_services::network::network_of;
 
-/// Waiting handshakes of one worker, beyond which an address that has its share gets no more places.
+/// Queue length per worker above which an address cannot exceed its share.
 pub(super) const WAITING_MAX: usize = 16_384;
 
-/// New handshakes of one address that count as load. With more, one address could stop the listeners
-/// from accepting others. The shares of 32 workers are half of what stops them.
+/// New handshakes per address that count as load, so one address cannot pause the listeners. The
+/// shares of 32 workers add up to half the pause threshold.
 pub(super) const SHARE: usize = 4;
 
-/// The round of handshakes that have begun.
+/// The round for handshakes in progress.
 const BEGUN: u64 = 0;
 
-/// Where a client is: an IPv4 address, or the /64 of an IPv6 address, which one host may have for itself.
-/// `None`: on a Unix socket.
+/// A client's IPv4 address or IPv6 /64, which a single host may own. `None` on a Unix socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Site(Option<IpAddr>);
 
@@ -31,26 +30,26 @@ impl Site {
     }
 }
 
-/// A place in the queue; lower ones go first.
+/// A queue position; lower values go first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     round: u64,
     arrival: u64,
 }
 
-/// The new handshakes of one site that wait.
+/// The queued new handshakes of one address.
 #[derive(Debug, Default)]
 struct Waiting {
     count: usize,
     last_round: u64,
 }
 
-/// Those who wait, each with a `T`.
+/// Queued handshakes, each with a `T`.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
     places: BTreeMap<Place, (Option<Site>, T)>,
     sites: HashMap<Site, Waiting>,
-    /// Of the new handshake that went on last.
+    /// The round of the last new handshake dequeued.
     round: u64,
     arrivals: u64,
     load: usize,
@@ -67,17 +66,17 @@ impl<T> Queue<T> {
         self.places.is_empty()
     }
 
-    /// How many wait, with at most [`SHARE`] new ones of each site.
+    /// The queue length, counting at most [`SHARE`] new handshakes per address.
     pub(super) const fn load(&self) -> usize {
         self.load
     }
 
-    /// Whether a handshake that has begun waits.
+    /// Whether a handshake in progress is queued.
     pub(super) fn has_begun(&self) -> bool {
         self.places.first_key_value().is_some_and(|(place, _)| place.round == BEGUN)
     }
 
-    /// Adds a new handshake of a site or, without a site, one that has begun. `None`: there is no room.
+    /// Queues a new handshake from `site`, or one in progress without it. `None` if full.
     pub(super) fn push(&mut self, site: Option<Site>, value: T) -> Option<Place> {
         let (mut round, mut is_load) = (BEGUN, true);
         if let Some(site) = site {
@@ -96,7 +95,7 @@ impl<T> Queue<T> {
         Some(place)
     }
 
-    /// Takes out who is next; a new handshake only if `may_begin`.
+    /// Dequeues the next handshake; a new one only if `may_begin`.
     pub(super) fn pop(&mut self, may_begin: bool) -> Option<T> {
         let place = *self.places.first_key_value()?.0;
         if place.round != BEGUN && !may_begin {
@@ -106,7 +105,7 @@ impl<T> Queue<T> {
         self.remove(place)
     }
 
-    /// `None`: it is taken out already.
+    /// `None` if already dequeued.
     pub(super) fn get_mut(&mut self, place: Place) -> Option<&mut T> {
         self.places.get_mut(&place).map(|(_, value)| value)
     }
@@ -125,7 +124,7 @@ impl<T> Queue<T> {
         }
         self.load -= usize::from(was_load);
         if self.places.is_empty() {
-            // A storm leaves no memory behind.
+            // Release memory after a connection storm.
             self.sites.shrink_to(SHARE);
         }
         Some(value)

@@ -1,4 +1,4 @@
-//! Who takes a step when, on a clock that the test moves.
+//! Tests of handshake scheduling, with a mock clock.
 
 use std::future::pending;
 

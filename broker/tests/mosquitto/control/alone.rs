@@ -1,4 +1,4 @@
-//! A stand-alone broker and its JSON file.
+//! Dynamic security on a stand-alone broker, backed by its JSON file.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
@@ -68,7 +68,7 @@ fn an_unusable_entry_survives_a_change_in_a_copy_that_the_log_names() {
     let mistyped = text(&broker, "rights.json").replace("$CONTROL/broker/#", "#/a");
     fs::write(broker.path("rights.json"), &mistyped).unwrap();
     admin.ok(CREATE_ANN);
-    let line = broker.log("a copy has them");
+    let line = broker.log("a copy preserves them");
     assert_eq!(text(&broker, line.split_once("copy=").unwrap().1), mistyped);
 }
 

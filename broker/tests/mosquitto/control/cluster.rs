@@ -1,4 +1,4 @@
-//! Commands on any broker of a cluster.
+//! `$CONTROL` commands on any broker of a cluster.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! `$CONTROL` on brokers as processes, with Mosquitto's own tools and beside Mosquitto itself.
+//! `$CONTROL` tests with Mosquitto's tools, compared with Mosquitto itself.
 
 mod alone;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Requests as people send them, right and wrong.
+//! Valid and malformed enrolment requests.
 
 use super::{Site, WITH_TOKEN};
 
@@ -41,7 +41,7 @@ fn a_bad_request_is_told_what_to_change() {
     altered[name] = b'e';
     std::fs::write(site.folder.path("altered.der"), altered).unwrap();
     for (file, status, text) in [
-        ("altered.der", 400, "signature can't be verified"),
+        ("altered.der", 400, "cannot verify the request's signature"),
         ("weak.b64", 400, "RSA of 2048"),
         ("sha1.pem", 400, "SHA-256"),
         ("two.b64", 400, "exactly one common name"),
@@ -50,9 +50,9 @@ fn a_bad_request_is_told_what_to_change() {
         ("wild.b64", 400, "without + # /"),
         ("system.b64", 400, "without $"),
         ("words", 400, "not base64"),
-        ("cut.b64", 400, "the body is no"),
-        ("empty", 400, "no PKCS #10"),
-        ("factory.crt", 400, "no PKCS #10"),
+        ("cut.b64", 400, "the body is not"),
+        ("empty", 400, "not a PKCS #10"),
+        ("factory.crt", 400, "not a PKCS #10"),
         ("d.key", 400, "private key"),
         ("long", 413, "longer than 16384 bytes"),
     ] {
@@ -61,7 +61,7 @@ fn a_bad_request_is_told_what_to_change() {
     post(&site, "--expect100-timeout 60 --data-binary @huge").is(413, "longer than");
     site.curl("simpleenroll", "").is(405, "use POST");
     site.curl("serverkeygen", "-d x").is(404, "simpleenroll");
-    site.enrol("d", "-H 'Authorization: Basic ???'").is(401, "not known");
+    site.enrol("d", "-H 'Authorization: Basic ???'").is(401, "unknown token");
     assert_eq!(site.requests("enrolled"), 0);
     site.enrol("d", WITH_TOKEN).is(200, "");
 }

@@ -111,7 +111,7 @@ fn a_wrong_line_of_the_token_file_is_named_and_not_quoted() {
         ("secret", "at least 16"),
         ("name=a-rather-long-name", "the token is missing"),
         ("sha256:secret", "64 hex digits"),
-        ("secret-and-long-enough expires=2030-01-01", "with its zone"),
+        ("secret-and-long-enough expires=2030-01-01", "must include a zone"),
         ("secret-and-long-enough pump-1", "name=PATTERN"),
         ("secret-and-long-enough name=a name=b", "only one"),
         ("secret-and-long-enough\n", "name=* allows all"),

@@ -1,4 +1,4 @@
-//! Devices that enrol, log in and renew; and those that may not.
+//! Device enrolment, login and renewal, including rejections.
 
 use broker_admin_api::path;
 use broker_config::EnrolmentLimits;
@@ -34,8 +34,8 @@ fn a_device_enrols_with_a_token_logs_in_and_renews() {
     assert!(client.publish_acknowledged("pumps/d-1", b"x") < 0x80);
     assert!(client.publish_acknowledged("pumps/d-2", b"x") >= 0x80);
 
-    site.reenrol("second", WITH_TOKEN).is(403, "needs the certificate");
-    site.reenrol("other", &showing("first")).is(403, "only for its own name");
+    site.reenrol("second", WITH_TOKEN).is(403, "requires the certificate");
+    site.reenrol("other", &showing("first")).is(403, "only its own name");
     site.reenrol("second", &showing("first")).is(200, "");
     site.reenrol("second", &format!("--tls-max 1.2 {}", showing("second"))).is(200, "");
     site.log_in("second").unwrap().ping();
@@ -52,9 +52,9 @@ fn a_factory_certificate_gets_its_own_name_and_nothing_else() {
          sign foreign stranger; request own d-1; request other d-2",
     );
     site.enrol("other", &showing("made")).is(403, "use the common name \"d-1\"");
-    site.enrol("own", &showing("foreign")).is(403, "not from a CA that is trusted");
-    site.reenrol("own", &showing("foreign")).is(403, "not from a CA that is trusted");
-    site.reenrol("own", &showing("made")).is(403, "needs the certificate");
+    site.enrol("own", &showing("foreign")).is(403, "not from a trusted CA");
+    site.reenrol("own", &showing("foreign")).is(403, "not from a trusted CA");
+    site.reenrol("own", &showing("made")).is(403, "requires the certificate");
     site.enrol("own", &showing("made")).is(200, "");
     site.log_in("own").unwrap().ping();
 }
@@ -97,7 +97,7 @@ fn a_factory_list_refuses_what_it_names_and_outlasts_one_of_a_wrong_signer() {
     eventually("the missing list is reported", || {
         let checks = site.broker.status().certificates.revocation_checks;
         let mut failures = checks.into_iter().filter_map(|check| check.failure);
-        failures.find(|failure| failure.contains("a.pem no longer has a list of"))
+        failures.find(|failure| failure.contains("a.pem no longer contains a CRL of"))
     });
     site.enrol("one", &showing("d-1")).is(200, "");
     site.enrol("two", &showing("d-2")).is(403, "revoked");
@@ -124,7 +124,7 @@ fn an_expired_certificate_renews_nothing_and_does_not_stand_in_the_way_of_a_toke
     std::fs::write(site.folder.path("old.crt"), certificate.pem()).unwrap();
     std::fs::write(site.folder.path("old.key"), key.serialize_pem()).unwrap();
     site.folder.run("request new d-1");
-    site.reenrol("new", &showing("old")).is(403, "is out of date since");
+    site.reenrol("new", &showing("old")).is(403, "expired at");
     site.enrol("new", &format!("{WITH_TOKEN} {}", showing("old"))).is(200, "");
 }
 
@@ -194,7 +194,7 @@ fn an_enrolled_device_never_becomes_an_own_user() {
     let ca = folder.path("enrolment.crt");
     let site = Site::with(folder, |raw| raw.tls.as_mut().unwrap().client_ca = Some(ca.clone()));
     site.folder.run("request namesake pump");
-    site.enrol("namesake", WITH_TOKEN).is(503, "Give enrolment a CA of its own");
+    site.enrol("namesake", WITH_TOKEN).is(503, "Use a separate CA for enrolment");
 }
 
 #[test]
@@ -210,17 +210,17 @@ fn limits_answer_429_with_the_time_to_wait() {
         };
     });
     site.folder.run("request one d-1; request made d-2; sign made factory; request odd valve");
-    site.enrol("odd", WITH_TOKEN).is(403, "not issued here");
+    site.enrol("odd", WITH_TOKEN).is(403, "common name is not allowed");
     site.enrol("one", WITH_TOKEN).is(200, "");
     let again = site.enrol("one", WITH_TOKEN);
     again.is(429, "too many certificates");
     assert!(again.head.contains("Retry-After: 3"), "{again:?}");
 
-    site.enrol("one", "-u :a-mistyped-token").is(401, "not known");
+    site.enrol("one", "-u :a-mistyped-token").is(401, "unknown token");
     let blocked = eventually("the address is limited", || {
         Some(site.enrol("one", "-u :a-mistyped-token")).filter(|answer| answer.status != 401)
     });
-    blocked.is(429, "too many wrong tokens");
+    blocked.is(429, "too many invalid tokens");
     assert!(blocked.head.contains("Retry-After: "), "{blocked:?}");
     site.enrol("made", &showing("made")).is(200, "");
     assert_eq!(site.requests("limited"), 2);

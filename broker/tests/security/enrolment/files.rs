@@ -1,4 +1,4 @@
-//! The files of enrolment: late, changed, broken and of several formats.
+//! Enrolment files that are late, changed, corrupt or in different formats.
 
 use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
 use crate::support::alone::Alone;
@@ -22,7 +22,7 @@ fn tokens_change_without_a_restart_and_a_broken_file_changes_nothing() {
         raw.enrolment.as_mut().unwrap().limits.failures_per_address_per_minute = 100_000;
     });
     site.folder.run("request d d-1; echo hunter2 >> tokens");
-    until_error(&site, "line 2: a token has at least 16");
+    until_error(&site, "line 2: a token must have at least 16");
     assert_eq!(site.broker.metric("enrolment_reload_failed"), 1);
     site.enrol("d", WITH_TOKEN).is(200, "");
 
@@ -31,7 +31,7 @@ fn tokens_change_without_a_restart_and_a_broken_file_changes_nothing() {
          printf '\\357\\273\\277# pumps\\r\\nsha256:%s name=d-*\\r\\n' $digest > new; mv new tokens",
     );
     until_status(200, || site.enrol("d", "-u device:the-second-token"));
-    site.enrol("d", WITH_TOKEN).is(401, "not known");
+    site.enrol("d", WITH_TOKEN).is(401, "unknown token");
     assert_eq!(site.broker.metric("enrolment_reload_failed"), 0);
     assert!(site.broker.process.lines().iter().all(|line| !line.to_string().contains("hunter2")));
 }
@@ -45,7 +45,7 @@ fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
         raw.enrolment.as_mut().unwrap().previous_ca_file = Some(previous.clone());
     });
     let early = site.enrol("d", WITH_TOKEN);
-    early.is(503, "missing or broken");
+    early.is(503, "missing or invalid");
     assert!(early.head.contains("Retry-After: 10"), "{early:?}");
     site.folder.run("mv late.key enrolment.key");
     until_status(200, || site.enrol("d", WITH_TOKEN));
@@ -56,7 +56,7 @@ fn a_ca_may_come_late_and_a_half_replaced_one_stays_in_use() {
          openssl req -x509 -new -key next.key -subj /O=works/CN=next -days 1 -out next.crt
          cp next.key enrolment.key",
     );
-    until_error(&site, "the key is that of another certificate");
+    until_error(&site, "the key does not match the certificate");
     site.enrol("d", WITH_TOKEN).is(200, "");
     site.folder.run("openssl verify -CAfile previous.crt d.crt; cp next.crt enrolment.crt");
     eventually("the next CA", || site.broker.metric("enrolment_reload_failed") == 0);
@@ -78,7 +78,7 @@ fn the_issuer_of_the_ca_vouches_for_no_renewal() {
            -extfile extensions -out laptop.crt",
     );
     let site = Site::with(folder, |_| {});
-    site.reenrol("d", &showing("laptop")).is(403, "not from a CA that is trusted");
+    site.reenrol("d", &showing("laptop")).is(403, "not from a trusted CA");
     site.enrol("d", WITH_TOKEN).is(200, "");
     site.reenrol("d", &showing("d")).is(200, "");
 }
@@ -105,10 +105,10 @@ fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
         broker.start();
         broker
     };
-    broker("d").wait_for_end("d.crt is no CA");
+    broker("d").wait_for_end("d.crt is not a CA");
     broker("absent").wait_for_end("absent.crt");
     let broker = broker("enrolment");
-    let line: serde_json::Value = serde_json::from_str(&broker.log("enrolment is served")).unwrap();
+    let line: serde_json::Value = serde_json::from_str(&broker.log("serving enrolment")).unwrap();
     let address = line["address"].as_str().unwrap().to_owned();
     until_status(200, || folder.curl(&address, "simpleenroll", &format!("-u :{TOKEN} -d @d.b64")));
 }
@@ -147,12 +147,12 @@ fn a_certificate_that_is_no_ca_replaces_neither_the_factory_ca_nor_that_of_the_s
     site.folder.run(
         "request made d-1; sign made factory; request d d-1; cp made.crt new; mv new factory.crt",
     );
-    until_error(&site, "factory.crt holds no CA any more");
+    until_error(&site, "factory.crt no longer contains a CA");
     site.enrol("d", &showing("made")).is(200, "");
     site.folder.run("cp made.crt new; mv new enrolment.crt");
     eventually("the source refuses it", || {
         let mut lines = site.broker.process.lines().into_iter();
-        lines.find(|line| line.to_string().contains("enrolment.crt holds no CA any more"))
+        lines.find(|line| line.to_string().contains("enrolment.crt no longer contains a CA"))
     });
     site.log_in("d").unwrap().ping();
 }

@@ -37,7 +37,7 @@ request() { # FILE NAME [OPTIONS]
 sign() { openssl x509 -req -in $1.pem -CA $2.crt -CAkey $2.key -days 30 -out $1.crt; }
 "#;
 
-/// The folder of the CAs, the tokens and the devices' files.
+/// The directory with the CAs, tokens and device files.
 struct Folder(Openssl);
 
 impl Folder {
@@ -144,7 +144,7 @@ impl Site {
         broker.until_feature_level(4);
         broker.process.listener("secure");
         std::fs::write(folder.path("server.crt"), broker.pki.root_pem()).unwrap();
-        let line = broker.process.log("enrolment is served");
+        let line = broker.process.log("serving enrolment");
         Self { address: line["address"].as_str().unwrap().to_owned(), broker, folder }
     }
 

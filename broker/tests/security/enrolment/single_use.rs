@@ -1,4 +1,4 @@
-//! Tokens that enrol one device, on a cluster of three.
+//! Single-use enrolment tokens on a three-broker cluster.
 
 use broker_admin_api::path;
 
@@ -19,7 +19,7 @@ fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once
     std::fs::write(folder.path("server.crt"), brokers[0].pki.root_pem()).unwrap();
     let address = |broker: &Broker| {
         broker.until_feature_level(4);
-        broker.process.log("enrolment is served")["address"].as_str().unwrap().to_owned()
+        broker.process.log("serving enrolment")["address"].as_str().unwrap().to_owned()
     };
     let addresses: Vec<String> = brokers.iter().map(address).collect();
     let ask = |address: &str, file: &str| {
@@ -30,7 +30,7 @@ fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once
         })
     };
     // A refused request does not use the token up.
-    ask(&addresses[0], "odd").is(403, "may ask only for");
+    ask(&addresses[0], "odd").is(403, "is valid only for");
 
     let race = addresses.iter().enumerate().map(|(device, address)| {
         format!(
@@ -48,7 +48,7 @@ fn a_single_use_token_enrols_one_of_three_devices_that_ask_three_brokers_at_once
     folder.run(&format!("request thief d-{winner}"));
     for address in &addresses {
         ask(address, winner).is(200, "");
-        ask(address, "thief").is(401, "works only once");
+        ask(address, "thief").is(401, "already been used");
     }
     assert!(!brokers[0].call("GET", path::AUDIT, "").1.contains("spent-token"));
 }

@@ -1,4 +1,4 @@
-//! The endpoint in this process, on a clock that the test moves.
+//! The enrolment endpoint in-process, with a mock clock.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ struct Running {
 }
 
 impl Running {
-    /// With more `lines` in `[enrolment]`. `@` stands for the folder.
+    /// Adds `lines` to `[enrolment]`. `@` expands to the directory.
     fn new(folder: Folder, lines: &str) -> Self {
         Leaf::self_signed(&params(&["localhost", "127.0.0.1"], ALWAYS))
             .write(folder.0.folder(), "server");
@@ -73,8 +73,8 @@ fn the_limits_reopen_at_the_second_that_they_name() {
     folder.run("request d d-1");
     let limits = "limits = { per_name_per_hour = 1, failures_per_address_per_minute = 1 }";
     let site = Running::new(folder, limits);
-    site.enrol_at(0, "-u :a-mistyped-token").is(401, "not known");
-    site.enrol_at(59, WITH_TOKEN).is(429, "too many wrong tokens");
+    site.enrol_at(0, "-u :a-mistyped-token").is(401, "unknown token");
+    site.enrol_at(59, WITH_TOKEN).is(429, "too many invalid tokens");
     site.enrol_at(60, WITH_TOKEN).is(200, "");
     let early = site.enrol_at(HOUR + 59, WITH_TOKEN);
     early.is(429, "too many certificates");
@@ -87,9 +87,9 @@ fn a_factory_certificate_and_the_ca_count_between_their_dates() {
     let Some(folder) = Folder::new() else { return };
     folder.run("request d d-1; sign d factory");
     let site = Running::new(folder, "");
-    site.enrol_at(-HOUR, &showing("d")).is(403, "is valid from");
+    site.enrol_at(-HOUR, &showing("d")).is(403, "is not valid until");
     site.enrol_at(0, &showing("d")).is(200, "");
-    site.enrol_at(31 * 24 * HOUR, &showing("d")).is(403, "is out of date since");
+    site.enrol_at(31 * 24 * HOUR, &showing("d")).is(403, "expired at");
     site.enrol_at(366 * 24 * HOUR, WITH_TOKEN).is(503, "CA has expired");
 }
 
@@ -118,6 +118,6 @@ fn a_factory_list_that_goes_stale_refuses_all_and_raises_the_alarm() {
     site.enrol_at(0, &showing("d-1")).is(200, "");
     site.enrol_at(0, &showing("d-2")).is(403, "or is revoked");
     assert_eq!((&*check().scope, check().revoked, check().stale), ("enrolment", 1, None));
-    site.enrol_at(49 * HOUR, &showing("d-1")).is(403, "no current revocation list");
-    assert!(check().stale.unwrap().contains("all its certificates are refused"));
+    site.enrol_at(49 * HOUR, &showing("d-1")).is(403, "no current CRL");
+    assert!(check().stale.unwrap().contains("all certificates from this CA are refused"));
 }

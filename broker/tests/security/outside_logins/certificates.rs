@@ -1,4 +1,4 @@
-//! Devices with certificates of their maker's CA.
+//! Devices with certificates from a manufacturer's CA.
 
 use std::io::BufRead as _;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The order of the sources, their failures, and tokens.
+//! Identity provider ordering, failures and tokens.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -121,8 +121,8 @@ fn a_source_that_never_answers_is_no_way_to_the_next_one() {
     let mut v311 = Client::plain(broker.process.listener("plain"));
     v311.send(&packet(0x10, b"\0\x04MQTT\x04\xC2\0\0\0\x01c\0\x03ann\0\x03any"));
     assert_eq!(v311.expect(CONNACK).body, [0, 3]);
-    let line = broker.process.log("a source of identity has failed").to_string();
-    assert!(line.contains("no answer within 50 ms"), "{line}");
+    let line = broker.process.log("an identity provider request failed").to_string();
+    assert!(line.contains("no response within 50 ms"), "{line}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Users in a real PostgreSQL server and a real directory.
+//! Users in real PostgreSQL and LDAP servers.
 
 use broker_config::RawSource;
 use broker_policy::PasswordHash;
@@ -68,7 +68,10 @@ fn a_change_in_the_database_reaches_connected_users() {
 
     let offline = explain(&broker, "d-9", None);
     assert_eq!(offline["identity"], json!({"source": "outside", "groups": ["pumps"]}));
-    assert_eq!(explain(&broker, "d-2", None)["refusal"], "the user is disabled at its source");
+    assert_eq!(
+        explain(&broker, "d-2", None)["refusal"],
+        "the user is disabled in the identity provider"
+    );
     assert_eq!(explain(&broker, "d-3", None)["refusal"], "no such user");
 }
 

@@ -1,4 +1,4 @@
-//! Logins by sources of identity, through brokers as processes.
+//! Identity provider tests with real broker processes.
 
 mod certificates;
 mod chain;

@@ -1,4 +1,4 @@
-//! The `acl` and `expire_at` of a login hold at every entry and exit.
+//! Tests that a login's `acl` and `expire_at` apply on every publish and delivery path.
 
 use broker_config::RawSource;
 use mqtt_client::{Message, Options, QoS, Session};
@@ -158,7 +158,7 @@ fn a_response_restricts_fresh_and_cached_logins_or_is_refused_with_the_reason() 
     }
     let why = explain(&broker, "ann", None).to_string();
     assert!(why.contains("denied by role $source:outside:acl"), "{why}");
-    let line = broker.process.log("a source of identity has an unusable entry").to_string();
+    let line = broker.process.log("an identity provider returned an unusable entry").to_string();
     assert!(line.contains("acl.pub[0]: only the placeholders"), "{line}");
 }
 

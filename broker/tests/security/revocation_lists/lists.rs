@@ -1,4 +1,4 @@
-//! Lists by file and by URL.
+//! CRLs from files and URLs.
 
 use broker_config::{Config, RevocationChecks, WhenStale};
 use broker_tls::revoked::{CertificateId, Revoked};
@@ -45,7 +45,7 @@ fn a_fetched_list_closes_connections_and_outlasts_bad_answers_and_a_restart() {
         (Serves::Page(200, b"<html>Please log in</html>".to_vec()), "a web page"),
         (Serves::Page(200, ca.read("first.der")), "older than the one in use"),
         (Serves::Page(200, Openssl::works("list a").read("a.der")), "not signed by a trusted CA"),
-        (Serves::Page(200, ca.read("second.der")[..99].to_vec()), "cut short"),
+        (Serves::Page(200, ca.read("second.der")[..99].to_vec()), "truncated"),
         (Serves::Page(200, vec![0; 33 << 20]), "longer than"),
         (Serves::Page(302, Vec::new()), "redirects are not followed"),
         (Serves::Page(503, Vec::new()), "status 503"),
@@ -76,7 +76,7 @@ fn a_missing_or_stale_list_of_a_url_raises_the_alarm_and_locks_nobody_out() {
     let unchecked = show(&broker, &device(&broker, &ca, "lost")).unwrap();
     server.set(Serves::Page(200, ca.read("stale.der")));
     assert_eq!(end_of(unchecked), 0x98);
-    says("it stays in force");
+    says("it remains in effect");
     assert!(show(&broker, &device(&broker, &ca, "good")).is_some());
     let stale = r#"revocation_check_stale{check="list",scope="source works"}"#;
     assert_eq!(broker.metric(stale), 1);
@@ -98,7 +98,7 @@ fn a_new_file_in_der_closes_the_connections_that_it_names() {
     assert!(resumed.is_resumed());
     ca.run("head -c 99 a.der > new; mv new ca.crl");
     let error = eventually("a refusal", || broker.status().certificates.last_reload_error).message;
-    assert!(error.contains("ca.crl") && error.contains("cut short"), "{error}");
+    assert!(error.contains("ca.crl") && error.contains("truncated"), "{error}");
     assert!(show(&broker, &pump).is_some());
     ca.run("revoke pump; list b; mv b.der ca.crl");
     assert_eq!([end_of(full), end_of(resumed)], [0x98; 2]);
@@ -163,11 +163,11 @@ fn settings_that_cannot_work_are_refused_with_their_key() {
                  [tls]\nserver_certificate = 'c'\nserver_key = 'k'\n";
     for (lines, named) in [
         ("client_revocation.crl_urls = ['http://a']", "tls.client_revocation: set client_ca"),
-        ("client_ca = 'c'\nclient_revocation.crl_urls = ['ldap://a']", "crl_urls: give an http"),
+        ("client_ca = 'c'\nclient_revocation.crl_urls = ['ldap://a']", "crl_urls: must be an http"),
         ("client_ca = 'c'\nclient_revocation.crl_urls = ['http://u:p@a']", "without credentials"),
-        ("client_ca = 'c'\nclient_revocation.when_stale = 'keep'", "when_stale: name revocation"),
-        ("client_ca = 'c'\n[tls.client_revocation.ocsp]", "ocsp.url: name the responder"),
-        ("[tls.ocsp_stapling]", "tls.ocsp_stapling.url: name the responder"),
+        ("client_ca = 'c'\nclient_revocation.when_stale = 'keep'", "when_stale: configure a CRL"),
+        ("client_ca = 'c'\n[tls.client_revocation.ocsp]", "ocsp.url: specify the responder"),
+        ("[tls.ocsp_stapling]", "tls.ocsp_stapling.url: specify the responder"),
     ] {
         let error = format!(
             "{:#}",
@@ -194,10 +194,10 @@ fn a_file_that_loses_the_list_of_a_trusted_ca_locks_nobody_out_and_raises_the_al
     ca.run("(cat other.pem; printf -- -----BE) > new; mv new ca.crl");
     eventually("the cut file is refused", || {
         let error = broker.status().certificates.last_reload_error;
-        error.filter(|error| error.message.contains("ca.crl is half written"))
+        error.filter(|error| error.message.contains("ca.crl is truncated"))
     });
     ca.run("cp other.pem new; mv new ca.crl");
-    until_failure(&broker, "ca.crl no longer has a list of \"CN=Works\"");
+    until_failure(&broker, "ca.crl no longer contains a CRL of \"CN=Works\"");
     assert!(show(&broker, &pump).is_some());
     ca.run("mv other.crt ca.crt");
     until(&broker, "the alarm ends with the CA", |check| check.failure.is_none());
@@ -238,7 +238,7 @@ fn the_list_of_the_root_does_not_displace_that_of_an_intermediate_which_only_cli
     let pump = device(&broker, &ca, "pump");
     eventually("the list admits", || show(&broker, &pump));
     ca.run("mv root.pem ca.crl");
-    until_failure(&broker, "no longer has a list of \"CN=Plant\"");
+    until_failure(&broker, "no longer contains a CRL of \"CN=Plant\"");
     assert!(show(&broker, &pump).is_some());
     ca.run("mv plant.pem ca.crl");
     until(&broker, "the alarm ends", |check| check.failure.is_none());

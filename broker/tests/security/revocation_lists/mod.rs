@@ -1,4 +1,4 @@
-//! Revocation lists of a company's CA, and OCSP, through brokers as processes.
+//! External CRLs and OCSP with real broker processes.
 
 mod lists;
 mod ocsp;
@@ -15,7 +15,7 @@ use crate::support::broker::Broker;
 use crate::support::client::{Client, DISCONNECT, connect};
 use crate::support::eventually;
 
-/// A broker with the CA as the source of identity `works`.
+/// A broker with the CA as the identity provider `works`.
 fn with_source(ca: &Openssl, revocation: &RevocationChecks) -> Broker {
     let certificates = CertificateSource {
         ca_file: ca.path("ca.crt"),

@@ -1,4 +1,4 @@
-//! OCSP, asked and stapled.
+//! OCSP queries and stapling.
 
 use std::sync::Arc;
 
@@ -82,7 +82,7 @@ fn a_verified_response_is_stapled_and_follows_a_renewed_certificate() {
             "openssl s_client -connect {address} -status {version} < /dev/null || true"
         ))
     };
-    until_failure(&broker, "no OCSP response");
+    until_failure(&broker, "OCSP response is malformed");
     assert!(seen("").contains("no response sent"));
     server.set(Serves::Ocsp(Arc::clone(&ca), "ocsp"));
     for (name, serial) in [("one", "1000"), ("two", "1001")] {

@@ -1,4 +1,4 @@
-//! What was in use stays in use, and the message says which file and what to do.
+//! Tests that invalid TLS files leave the old ones active and produce an actionable error.
 
 use broker_config::ClientCertificates;
 use broker_tls::{TlsClock as _, TlsStore};
@@ -29,20 +29,20 @@ fn bad_pairs(files: &Files) -> Vec<(Leaf, &'static str)> {
     let next = files.root.intermediate("next", ALWAYS).localhost(ALWAYS);
     let longer = |leaf: Leaf, more: &str| Leaf { chain: format!("{}{more}", leaf.chain), ..leaf };
     vec![
-        (rekeyed, "intermediate behind it"),
-        (cut(next, |leaf| leaf.alone.len()), "intermediate behind it"),
-        (longer(good(), "-----BE"), "half written or damaged at line"),
-        (longer(good(), &files.root.pem[5..]), "half written or damaged at line"),
+        (rekeyed, "append the issuing intermediate"),
+        (cut(next, |leaf| leaf.alone.len()), "append the issuing intermediate"),
+        (longer(good(), "-----BE"), "truncated or malformed at line"),
+        (longer(good(), &files.root.pem[5..]), "truncated or malformed at line"),
         (Leaf { key: good().key, ..good() }, "together with the key that it was issued for"),
         (files.servers.localhost((-DAY, -1)), "renew it"),
-        (lapsed.localhost(ALWAYS), "has an intermediate, CN=lapsed, that is out of date"),
-        (files.servers.localhost((HOUR, DAY)), "wait until then, or set the clock"),
+        (lapsed.localhost(ALWAYS), "has an intermediate, CN=lapsed, that expired at"),
+        (files.servers.localhost((HOUR, DAY)), "wait until then, or correct the clock"),
         (files.servers.issue(&only_for(ClientAuth)), "extended key usage has serverAuth"),
-        (misfit, "intermediate behind it"),
-        (cut(good(), |leaf| leaf.alone.len()), "intermediate behind it"),
-        (cut(good(), |leaf| leaf.alone.len() + 200), "half written"),
-        (cut(good(), |leaf| leaf.alone.len() + 14), "half written"),
-        (cut(good(), |_| 0), "write the whole file again"),
+        (misfit, "append the issuing intermediate"),
+        (cut(good(), |leaf| leaf.alone.len()), "append the issuing intermediate"),
+        (cut(good(), |leaf| leaf.alone.len() + 200), "truncated"),
+        (cut(good(), |leaf| leaf.alone.len() + 14), "truncated"),
+        (cut(good(), |_| 0), "rewrite the whole file"),
     ]
 }
 
@@ -72,7 +72,7 @@ fn a_bad_peer_certificate_is_named_and_the_good_one_stays() {
     let before = store.status().peer;
     let more = [
         (files.servers.issue(&only_for(ServerAuth)), "serverAuth and clientAuth"),
-        (Ca::root("stranger").localhost(ALWAYS), "leads to no authority in"),
+        (Ca::root("stranger").localhost(ALWAYS), "does not chain to a CA in"),
     ];
     for (bad, words) in bad_pairs(&files).into_iter().chain(more) {
         files.put("peer", &bad);
@@ -94,7 +94,7 @@ fn a_certificate_that_is_not_valid_yet_is_taken_by_itself_when_it_is() {
     let (early, peer) = (files.servers.localhost((HOUR, DAY)), store.status().peer);
     files.put("tls", &early);
     files.put("peer", &early);
-    assert!(reload(&store).unwrap().contains("this broker's clock says Jan  1 00:00:00 2030"));
+    assert!(reload(&store).unwrap().contains("this broker's clock reads Jan  1 00:00:00 2030"));
     for (now, is_taken) in [(HOUR - 1, false), (HOUR, true)] {
         files.clock.set(now);
         store.reload(false);
@@ -149,7 +149,7 @@ fn a_bad_certificate_keeps_no_trust_anchor_out_nor_the_other_way_round() {
     files.put("tls", &renewed);
     files.write("client-ca.crt", &files.root.pem[..300]);
     let error = reload(&store).unwrap();
-    assert!(error.contains("client-ca.crt") && error.contains("half written"), "{error}");
+    assert!(error.contains("client-ca.crt") && error.contains("truncated"), "{error}");
     // The intermediate is trusted without its root.
     let device = files.root.client(&TLS13, Some(&files.servers.localhost(ALWAYS)));
     let asking = store.listener(0, ClientCertificates::Required).unwrap();
@@ -226,7 +226,7 @@ fn a_certificate_of_a_root_replaces_a_chain_once_the_root_is_known() {
         files.put("tls", leaf);
         let error = reload(&store);
         assert_eq!(is_in_use(&store, leaf), is_taken, "{error:?}");
-        assert!(error.is_none_or(|error| error.contains("put that root behind it")));
+        assert!(error.is_none_or(|error| error.contains("append that root")));
     }
 }
 
@@ -250,10 +250,10 @@ fn a_file_of_authorities_that_is_damaged_or_has_none_starts_a_broker_and_replace
     let device = files.root.localhost(ALWAYS);
     let other = Ca::root("other").pem;
     for (bad, words) in [
-        (format!("{other}-----BE"), "is half written or damaged at line"),
-        (format!("{other}{}", &files.root.pem[1..]), "is half written or damaged at line"),
-        (format!("{}{}", other.trim_end(), files.root.pem), "is half written or damaged at line"),
-        (device.alone.clone(), "holds no CA any more"),
+        (format!("{other}-----BE"), "is truncated or malformed at line"),
+        (format!("{other}{}", &files.root.pem[1..]), "is truncated or malformed at line"),
+        (format!("{}{}", other.trim_end(), files.root.pem), "is truncated or malformed at line"),
+        (device.alone.clone(), "no longer contains a CA"),
     ] {
         let (alone, member) = (files.alone("").unwrap(), files.member(""));
         for (name, store) in [("client-ca.crt", &alone), ("admin-ca.crt", &member)] {
@@ -269,7 +269,7 @@ fn a_file_of_authorities_that_is_damaged_or_has_none_starts_a_broker_and_replace
     }
     let member = files.member("");
     files.write("peer-ca.crt", &format!("{}-----BE", files.root.pem));
-    assert!(reload(&member).unwrap().contains("peer-ca.crt, which is half written"));
+    assert!(reload(&member).unwrap().contains("peer-ca.crt, which is truncated"));
     assert_eq!(reload(&files.member("")), None);
     files.write("client-ca.crt", &format!("-----\n{other}-----\n"));
     files.write("peer-ca.crt", &files.root.pem);

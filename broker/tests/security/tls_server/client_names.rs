@@ -1,4 +1,4 @@
-//! Which of a certificate's names is the user name.
+//! Selection of the username from a certificate's names.
 
 use broker_config::CertificateField::{CommonName, Dns, Email, LastCommonName, Uri};
 use broker_config::{CertificateIdentity, CertificateUsername};

@@ -1,4 +1,4 @@
-//! Handshakes wait by their client's address. The queue's own tests show the order that follows.
+//! Tests that handshakes queue by client address. The queue's unit tests cover the ordering.
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};

@@ -75,9 +75,9 @@ fn a_bad_named_certificate_harms_only_itself_and_a_member_starts_without_it() {
     assert!(files.alone(OLD).unwrap_err().to_string().contains("old.crt"));
     let store = files.member(OLD);
     let error = store.status().last_reload_error.unwrap().message;
-    assert!(error.contains("old.crt") && error.contains("put the file there"), "{error}");
+    assert!(error.contains("old.crt") && error.contains("ensure that the file exists"), "{error}");
     files.put("old", &old_root.issue(&params(&["10.0.0.1"], ALWAYS)));
-    assert!(reload(&store).unwrap().contains("say in server_names"));
+    assert!(reload(&store).unwrap().contains("hostnames in server_names"));
     let old = old_root.issue(&params(&["old.example"], ALWAYS));
     files.put("old", &old);
     assert_eq!(reload(&store), None);
@@ -133,7 +133,7 @@ fn a_named_certificate_that_loses_a_server_name_is_refused_unless_an_operator_ma
     // Another name and another issuer, as cert-manager writes them after an edit of the spec.
     files.put("old", &Ca::root("next").issue(&params(&["b.example"], ALWAYS)));
     let error = reload(&alone).unwrap();
-    assert!(error.contains("old.crt is not for a.old.example"), "{error}");
+    assert!(error.contains("old.crt is not valid for a.old.example"), "{error}");
     assert!(shows(listener(&alone), &old_root, "a.old.example", &wildcard));
     assert_eq!(reload(&member), None);
 }
@@ -150,6 +150,6 @@ fn a_running_broker_warns_of_the_names_that_its_main_certificate_has_lost() {
     broker.start();
     eventually("it listens", || std::net::TcpStream::connect(broker.address).ok());
     files.put("tls", &files.servers.localhost(ALWAYS));
-    let line = broker.log("lacks names of the one before");
+    let line = broker.log("lacks names of the previous one");
     assert!(line.contains("a.example, ::1") && line.contains("tls.crt"), "{line}");
 }

@@ -1,4 +1,4 @@
-//! The records of a connection: pieces, key updates, alerts and `close_notify`.
+//! TLS records: fragmentation, key updates, alerts and `close_notify`.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;

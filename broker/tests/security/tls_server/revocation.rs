@@ -1,4 +1,4 @@
-//! Lists, responders and staples with their background tasks, on a clock that the test moves.
+//! Background refresh of CRLs, OCSP responses and staples, with a mock clock.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A store on a clock that the test sets, and handshakes in memory.
+//! Test fixture: a TLS store with a mock clock, and in-memory handshakes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -75,7 +75,7 @@ impl Files {
         leaf.write(self.folder.path(), stem);
     }
 
-    /// A broker.toml with more `lines` behind the keys of the table `table`. `@` stands for the folder.
+    /// A broker.toml with `lines` appended to `table`. `@` expands to the directory.
     pub(crate) fn config(&self, table: &str, lines: &str) -> Result<Config, String> {
         let text = format!(
             "data_dir = '@/data'\n[policy]\n[[listeners]]\nname = 'secure'\nport = 8883\n[{table}]\n\

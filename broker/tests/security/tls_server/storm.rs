@@ -1,4 +1,4 @@
-//! Clients that wait for their handshake. A hold on the admission stands for a broker that is busy.
+//! Queued TLS handshakes. An admission hold simulates a busy broker.
 
 use std::net::TcpStream;
 

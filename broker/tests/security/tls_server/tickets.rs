@@ -1,4 +1,4 @@
-//! A ticket resumes at every broker of a cluster, and carries nobody past a check.
+//! Tests that session tickets resume on any broker and bypass no checks.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,4 +1,4 @@
-//! Decisions on lists and OCSP responses that `openssl` has made, on an injected clock.
+//! Revocation tests with CRLs and OCSP responses from `openssl`, on an injected clock.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ fn a_stale_list_refuses_all_or_stays_in_force_as_the_setting_says() {
         assert_eq!(check(&checker, &ca, "good", now + 3 * DAY), later);
         assert_eq!(check(&checker, &ca, "lost", now + 3 * DAY), Some(Revoked));
         let report = checker.report(now + 3 * DAY).remove(0);
-        assert!(report.stale.unwrap().contains("\"CN=Works\" is out of date"));
+        assert!(report.stale.unwrap().contains("\"CN=Works\" expired at"));
         assert!(!report.origin.contains("secret"));
     }
 }
@@ -138,15 +138,15 @@ fn a_bad_download_is_named_and_leaves_the_list_in_force() {
     for (bytes, named) in [
         (b"\n<!DOCTYPE html><html>".to_vec(), "a web page"),
         (Vec::new(), "empty"),
-        (der[..der.len() - 1].to_vec(), "cut short"),
-        (pem[..pem.len() / 2].to_vec(), "cut short"),
+        (der[..der.len() - 1].to_vec(), "truncated"),
+        (pem[..pem.len() / 2].to_vec(), "truncated"),
         (ca.read("ca.crt"), "BEGIN X509 CRL"),
-        (certificate(&ca, "ca").to_vec(), "something else"),
+        (certificate(&ca, "ca").to_vec(), "not a valid CRL"),
         (Openssl::works("list a").read("a.der"), "not signed by a trusted CA"),
         (ca.read("old.der"), "older than the one in use"),
-        (der.repeat(20_000), "over 64 lists"),
-        (ca.read("delta.der"), "a delta list"),
-        (ca.read("ahead.der"), "set the clock"),
+        (der.repeat(20_000), "over 64 CRLs"),
+        (ca.read("delta.der"), "a delta CRL"),
+        (ca.read("ahead.der"), "correct the clock"),
     ] {
         let failure = download(&checker, &bytes, now).unwrap();
         assert!(failure.contains(named), "{named}: {failure}");
@@ -283,8 +283,8 @@ fn a_response_counts_only_from_the_issuer_or_its_delegate_about_this_certificate
         (respond(&lost, "ca"), 0, "another certificate"),
         (fine.clone(), -HOUR, "check the clocks"),
         (fine.clone(), HOUR + 1, "check the clocks"),
-        (fine[..fine.len() - 1].to_vec(), 0, "cut short"),
-        (b"<html>".to_vec(), 0, "no OCSP response"),
+        (fine[..fine.len() - 1].to_vec(), 0, "truncated"),
+        (b"<html>".to_vec(), 0, "OCSP response is malformed"),
         (vec![0x30, 3, 0x0A, 1, 3], 0, "TryLater"),
     ] {
         let failure = verdict(&response, &good, off).unwrap_err();

@@ -1,6 +1,6 @@
-//! Whether other CAs have revoked a certificate: their lists, their OCSP responders, and staples.
+//! Revocation checks for external CAs: CRLs, OCSP and OCSP stapling.
 //!
-//! A handshake reads only what is in memory. Background tasks fetch, and pass what is revoked to the
+//! Handshakes read only in-memory state. Background tasks fetch updates and pass revocations to the
 //! registry that closes live connections.
 
 mod run;
@@ -29,16 +29,16 @@ use super::intake::Intake;
 use super::ocsp::{Asker, OcspCounts, Stapler};
 use broker_process::sync::lock;
 
-/// Most certificates that a client may send with its issuer's name.
+/// Maximum client-sent certificates that share the issuer's name.
 const NAMESAKES_MAX: usize = 8;
 
-/// The checks of one set of TLS files, or of one source of identity. It outlives their reloads.
+/// Revocation state for one set of TLS files or one identity provider. It survives reloads.
 pub(super) struct Checker {
     /// `tls`, `listener NAME`, `source NAME` or `enrolment`.
     pub(super) scope: String,
     pub(super) settings: RevocationChecks,
     authorities: ArcSwap<Vec<Facts>>,
-    /// Of the files in use. `None`: they were never usable.
+    /// Defects of the active files; `None` if they never loaded.
     intake: Mutex<Option<Intake>>,
     lists: Option<ArcSwap<Held>>,
     asker: Option<Arc<Asker>>,
@@ -46,7 +46,7 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    /// `file`: the file of lists, whose content comes by [`Self::trust`].
+    /// `file` is the CRL file, whose content is supplied through [`Self::trust`].
     pub(super) fn new(
         scope: String,
         settings: &RevocationChecks,
@@ -64,26 +64,26 @@ impl Checker {
         })
     }
 
-    /// The checks of the files of listeners.
+    /// Creates the checker for listener TLS files.
     pub(super) fn of_files(scope: String, files: &TlsPaths) -> Arc<Self> {
         let (file, stapling) = (files.client_crl.as_deref(), files.ocsp_stapling.as_ref());
         Self::new(scope, &files.client_revocation, file, stapling)
     }
 
-    /// The checks of the factory certificates that enrolment takes.
+    /// Creates the checker for the factory certificates that enrolment accepts.
     pub(super) fn of_factory(file: Option<&Path>) -> Arc<Self> {
         Self::new("enrolment".to_owned(), &RevocationChecks::default(), file, None)
     }
 
-    /// Whether it has anything to say of clients' certificates.
+    /// Whether client certificates are checked for revocation.
     pub(super) const fn checks_clients(&self) -> bool {
         self.lists.is_some() || self.asker.is_some()
     }
 
-    /// Notes the faults of the files that are in use from now on.
+    /// Records the defects of newly loaded files.
     ///
     /// # Errors
-    /// They are worse than those in use, which stay.
+    /// They have a defect that the active files lack. The active files are kept.
     pub(super) fn admit(&self, intake: Intake) -> Result<(), TlsError> {
         let mut in_use = lock(&self.intake);
         intake.check(in_use.as_ref())?;
@@ -91,7 +91,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Takes the certificates that are trusted from now on, and the lists of the file.
+    /// Sets the trusted certificates and the file's CRLs.
     pub(super) fn trust(&self, certificates: &[CertificateDer<'static>], lists: &[Arc<List>]) {
         if self.checks_clients() {
             let authorities: Vec<Facts> = certificates.iter().filter_map(Facts::of).collect();
@@ -118,10 +118,10 @@ impl Checker {
         });
     }
 
-    /// Looks up a certificate whose chain is verified, and notes it for the responder.
+    /// Checks a certificate with a verified chain, and registers it for OCSP.
     ///
     /// # Errors
-    /// It is revoked, or a list that it needs is missing or stale.
+    /// It is revoked, or a required CRL is missing or stale.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -149,14 +149,14 @@ impl Checker {
         all.map(|check| RevocationCheck { scope: self.scope.clone(), ..check }).collect()
     }
 
-    /// The numbers of its questions about clients.
+    /// Returns OCSP statistics for client certificates.
     pub(super) fn ocsp_counts(&self, now: i64) -> Option<(String, OcspCounts)> {
         Some((self.scope.clone(), self.asker.as_ref()?.cache().counts(now)))
     }
 }
 
-/// The issuer of a certificate whose chain is verified. It is among the trusted and the sent ones, so
-/// signatures are needed only where several have its name.
+/// Finds a verified certificate's issuer among the trusted and client-sent certificates. Signatures
+/// are checked only if several have the issuer's name.
 fn issuer_of(
     certificate: &[u8],
     facts: &Facts,
@@ -174,7 +174,7 @@ fn issuer_of(
     if let Some(issuer) = trusted.iter().copied().find(has_signed) {
         return Some(issuer.clone());
     }
-    // An ECDSA signature fits two keys. A client must not choose which issuer is asked about it.
+    // An ECDSA signature matches two keys. A client must not choose which issuer is checked.
     let signers: Vec<&Facts> = sent.iter().take(NAMESAKES_MAX).filter(has_signed).collect();
     let issuer = *signers.first()?;
     let is_certain = sent.len() <= NAMESAKES_MAX && signers.iter().all(|one| one.key == issuer.key);

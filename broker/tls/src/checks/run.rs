@@ -1,4 +1,4 @@
-//! The background tasks of revocation checks: they fetch, tell the log, and feed the registry.
+//! Background revocation tasks: fetch CRLs and OCSP responses, log changes, update the registry.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,8 +13,7 @@ use crate::revoked::{CertificateId, IssuerId, RevokedSet};
 use crate::store::TlsStore;
 use crate::watch::WATCH_INTERVAL;
 
-/// Puts the lists in force that were kept in `data_dir`, and starts the tasks. Without lists and
-/// responders there is none.
+/// Restores the CRLs cached in `data_dir`, and starts tasks for any configured CRLs and responders.
 pub fn start(tasks: &mut JoinSet<()>, store: &Arc<TlsStore>, data_dir: &Path) {
     let clock = || Arc::clone(store.clock());
     for checker in &store.checkers() {
@@ -36,7 +35,7 @@ pub fn start(tasks: &mut JoinSet<()>, store: &Arc<TlsStore>, data_dir: &Path) {
     }
 }
 
-/// Passes on what has changed, by a fetch, a reload or the time.
+/// Propagates changes caused by a fetch, a reload or elapsed time.
 async fn watch(store: Arc<TlsStore>, checker: Arc<Checker>) {
     let (mut fed, mut generation) = (Vec::<Arc<List>>::new(), 0);
     let mut told = Vec::new();
@@ -69,14 +68,14 @@ fn named_by(lists: &[Arc<List>]) -> RevokedSet {
     ids.collect()
 }
 
-/// All that responders call revoked, if that has changed since `generation`.
+/// Returns the certificates revoked by OCSP, if the set has changed since `generation`.
 fn news_of(asker: &Asker, generation: &mut u64) -> Option<RevokedSet> {
     let cache = asker.cache();
     if std::mem::replace(generation, cache.generation()) == cache.generation() {
         return None;
     }
     let revoked: Vec<_> = cache.revoked().cloned().collect();
-    // Handshakes need the cache, so the digests are made without it.
+    // Handshakes need the cache, so unlock it before hashing.
     drop(cache);
     let ids = revoked.iter().map(|question| {
         CertificateId::new(Some(IssuerId::of_name(&question.responder.issuer)), &question.serial)
@@ -88,13 +87,13 @@ fn is_same(one: &RevocationCheck, other: &RevocationCheck) -> bool {
     one.check == other.check && one.origin == other.origin
 }
 
-/// Logs what is new.
+/// Logs state changes.
 fn tell(before: Option<&RevocationCheck>, now: &RevocationCheck) {
     let RevocationCheck { check, scope, origin, revoked, next_update, .. } = now;
     let was_stale = before.and_then(|before| before.stale.as_ref());
     let had_failed = before.and_then(|before| before.failure.as_ref());
     if let Some(error) = now.failure.as_ref().filter(|new| had_failed != Some(*new)) {
-        tracing::warn!(check, scope, origin, error, "a revocation check can't be refreshed");
+        tracing::warn!(check, scope, origin, error, "cannot refresh a revocation check");
     }
     if let Some(error) = now.stale.as_ref().filter(|new| was_stale != Some(*new)) {
         tracing::error!(check, scope, origin, error, "a revocation check is out of date");
@@ -104,7 +103,7 @@ fn tell(before: Option<&RevocationCheck>, now: &RevocationCheck) {
         tracing::info!(check, scope, origin, "a revocation check is current again");
     }
     if is_well && next_update.is_some() && before != Some(now) {
-        let message = "a revocation list or staple is in use";
+        let message = "loaded a CRL or OCSP staple";
         tracing::info!(check, scope, origin, revoked, next_update, "{message}");
     }
 }

@@ -1,12 +1,11 @@
-//! When a list or an OCSP response is fetched again. Pure.
+//! Refresh and retry intervals for CRLs and OCSP responses. Pure.
 
 use std::time::Duration;
 
-/// Shortest wait while what is held is current, in seconds.
+/// Minimum refresh interval while the cached data is current, in seconds.
 const WAIT_MIN: u32 = 10;
-/// The wait for a server that gives only what is out of date.
+/// Refresh interval while the server returns only expired data.
 const WAIT_STALE: u32 = 60;
-/// Longest wait after failures.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
 /// Seconds until the next fetch: half the time until `end`, and at most `refresh`.
@@ -19,7 +18,7 @@ pub(crate) fn after_success(end: Option<i64>, refresh: u32, now: i64) -> u32 {
     wait.min(refresh)
 }
 
-/// Seconds until the next attempt, after so many failures in a row: 1, 2, 4 and so on.
+/// Backoff in seconds after consecutive failures: 1, 2, 4 and so on.
 pub(crate) fn after_failure(failures: u32) -> u32 {
     let earlier = failures.saturating_sub(1);
     broker_backoff::delay(Duration::from_secs(1), BACKOFF_MAX, earlier).as_secs() as u32

@@ -1,6 +1,6 @@
-//! One HTTP request for a revocation list or an OCSP response. IO: network.
+//! HTTP requests for CRLs and OCSP responses. IO: network.
 //!
-//! Redirects are not followed, so the broker talks to no server but the one that was named.
+//! Redirects are not followed, so the broker contacts only the specified server.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 
-/// A URL as logs and statuses show it. Its query may hold a key.
+/// Redacts a URL for logs and statuses, since its query may contain a key.
 pub(crate) fn shown(url: &str) -> String {
     url.split('?').next().unwrap_or_default().to_owned()
 }
@@ -19,7 +19,7 @@ pub(crate) fn shown(url: &str) -> String {
 /// Gets a document, or posts an OCSP request.
 ///
 /// # Errors
-/// Why there is no whole answer of at most `bytes_max` within `timeout`.
+/// No complete response of at most `bytes_max` arrived within `timeout`.
 pub(crate) async fn fetch(
     url: &str,
     ocsp_request: Option<Vec<u8>>,
@@ -29,7 +29,7 @@ pub(crate) async fn fetch(
     match tokio::time::timeout(timeout, exchange(url, ocsp_request, bytes_max)).await {
         Ok(answer) => answer.map_err(|failure| failure.text()),
         Err(_) => Err(format!(
-            "no whole answer within {} seconds: check the server, and the way to it",
+            "no complete response within {} seconds: check the server and the network",
             timeout.as_secs()
         )),
     }
@@ -51,21 +51,21 @@ async fn exchange(
             .header(CONTENT_TYPE, "application/ocsp-request")
             .body(Bytes::from(body))?,
     };
-    let mut connection = endpoint.connect().await.map_err(|why| why.at("can't connect"))?;
+    let mut connection = endpoint.connect().await.map_err(|why| why.at("cannot connect"))?;
     let (head, body) = endpoint.send(&mut connection, request).await?.into_parts();
     if head.status != StatusCode::OK {
         let advice = match head.status.is_redirection() {
-            true => "redirects are not followed, so name the URL that it leads to",
+            true => "redirects are not followed, so specify the final URL",
             false => "check the URL and the server",
         };
         let status = head.status.as_u16();
-        return Err(Failure::Source(format!("the server answers with status {status}: {advice}")));
+        return Err(Failure::Source(format!("the server returned status {status}: {advice}")));
     }
     match Limited::new(body, bytes_max).collect().await {
         Ok(body) => Ok(body.to_bytes().into()),
         Err(error) if error.is::<LengthLimitError>() => Err(Failure::Source(format!(
-            "the answer is longer than {bytes_max} bytes: check the URL"
+            "the response is longer than {bytes_max} bytes: check the URL"
         ))),
-        Err(error) => Err(Failure::Source(format!("the answer is cut short: {error}"))),
+        Err(error) => Err(Failure::Source(format!("the response is truncated: {error}"))),
     }
 }

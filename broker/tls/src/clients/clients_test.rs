@@ -1,4 +1,4 @@
-//! Which certificates of clients are taken, made by the `openssl` program.
+//! Client certificate verification tests, with certificates from `openssl`.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

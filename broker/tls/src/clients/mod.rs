@@ -1,4 +1,4 @@
-//! Whose certificates the MQTT listeners take.
+//! Client certificate verification for MQTT listeners.
 //!
 //! [`Trust`] verifies the chain, and the revocation checks follow.
 
@@ -18,17 +18,17 @@ use super::checks::Checker;
 use super::outside::OutsideCa;
 use super::refusal::remember;
 
-/// Names of authorities that a client is told, to choose its certificate by; in bytes. With more it is told
-/// none, and chooses freely, as with Mosquitto.
+/// Maximum bytes of CA names sent as certificate selection hints. Above it none are sent and the
+/// client chooses freely, as with Mosquitto.
 const HINTS_BYTES_MAX: usize = 16 * 1024;
 
-/// Whom a set of files trusts. The default trusts nobody.
+/// Trust settings for client certificates. The default rejects all of them.
 #[derive(Clone, Default)]
 pub(super) struct Trusted {
     trust: Arc<Trust>,
-    /// One that has run out, or does not hold yet, is judged as of the day that it holds from.
+    /// Verifies an expired or not yet valid certificate as of its `notBefore` date.
     ignores_dates: bool,
-    /// `None`: there are no revocation lists, and no responder is asked.
+    /// `None` if neither CRLs nor OCSP are configured.
     checker: Option<Arc<Checker>>,
 }
 
@@ -43,12 +43,12 @@ impl Trusted {
         Ok(Self { trust: Trust::of_clients(certificates)?.into(), ..Self::default() })
     }
 
-    /// Takes no certificate that `checker` knows as revoked.
+    /// Rejects certificates that `checker` reports as revoked.
     pub(super) fn checked_by(self, checker: &Arc<Checker>) -> Self {
         Self { checker: checker.checks_clients().then(|| Arc::clone(checker)), ..self }
     }
 
-    /// Takes certificates that have run out too, or do not hold yet.
+    /// Also accepts expired and not yet valid certificates.
     pub(super) fn whatever_their_dates(self, ignores_dates: bool) -> Self {
         Self { ignores_dates, ..self }
     }
@@ -75,7 +75,7 @@ impl Trusted {
         checker.check(certificate, sent, now).map_err(Error::from)
     }
 
-    /// What a listener verifies by. It also accepts the certificates of `outside`.
+    /// Builds a listener's verifier, which also trusts the identity provider CAs in `outside`.
     pub(super) fn verifier(
         &self,
         asks: ClientCertificates,
@@ -94,8 +94,8 @@ impl Trusted {
     }
 }
 
-/// Verifies only that a client has the key of its certificate. Enrolment judges the chain with the
-/// request: it can explain a refusal, and a device with an expired certificate can still use a token.
+/// Verifies only possession of the private key. Enrolment validates the chain per request, so that
+/// it can explain a rejection, and a device with an expired certificate can still use a token.
 pub(super) fn key_verifier() -> Arc<dyn ClientCertVerifier> {
     Arc::new(Verifier {
         trusted: Trusted::default(),
@@ -106,13 +106,13 @@ pub(super) fn key_verifier() -> Arc<dyn ClientCertVerifier> {
     })
 }
 
-/// Verifies clients' certificates, and remembers whose it refuses.
+/// Verifies client certificates, and records a rejected one for logging.
 struct Verifier {
     trusted: Trusted,
     outside: Vec<Arc<OutsideCa>>,
     is_required: bool,
     has_hints: bool,
-    /// `false`: any certificate passes whose key the client has.
+    /// If `false`, only possession of the private key is verified.
     judges_chain: bool,
 }
 
@@ -123,7 +123,7 @@ impl fmt::Debug for Verifier {
 }
 
 impl Verifier {
-    /// The first authority that knows the issuer gives the reason for a refusal.
+    /// The rejection reason comes from the first trust store that contains the issuer.
     fn verify(
         &self,
         certificate: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! Fetches the lists of one URL again and again, and keeps them for a restart. IO: network, files.
+//! Periodically fetches the CRLs at a URL, and caches them on disk. IO: network, files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use crate::intake::Intake;
 use broker_process::atomic_file::write_file_atomically;
 use broker_process::telemetry::Chain;
 
-/// Longest download.
+/// Download timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const REFRESH_SECONDS: u32 = 3_600;
 
-/// Where the last good lists of a URL are kept.
+/// The cache file for a URL's last valid CRLs.
 fn kept_at(data_dir: &Path, checker: &Checker, url: &str) -> PathBuf {
     let name = Digest::of(format!("{} {url}", checker.scope).as_bytes());
     data_dir.join("revocation-lists").join(format!("{name}.der"))
 }
 
-/// Takes the lists that were fetched before a restart. Their signatures are verified again.
+/// Loads the CRLs cached before a restart, verifying their signatures again.
 pub(crate) fn restore(checker: &Checker, data_dir: &Path) {
     for (at, url) in checker.settings.crl_urls.iter().enumerate() {
         let path = kept_at(data_dir, checker, url);
@@ -43,13 +43,13 @@ pub(crate) fn restore(checker: &Checker, data_dir: &Path) {
             }
             Err(error) => {
                 let (url, error) = (shown(url), Chain(&error).to_string());
-                tracing::warn!(url, error, "a kept revocation list is left out, and fetched again");
+                tracing::warn!(url, error, "ignoring a cached CRL; fetching it again");
             }
         }
     }
 }
 
-/// Follows the URL with this number for as long as it is polled.
+/// Refreshes the URL at this index until cancelled.
 pub(crate) async fn follow(
     checker: Arc<Checker>,
     at: usize,
@@ -86,7 +86,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// Verifies a download, keeps it and puts it in force. A disk that fails does not hold it up.
+/// Verifies, caches and applies a download. It is applied even if the disk write fails.
 fn take(
     checker: &Checker,
     at: usize,
@@ -102,7 +102,7 @@ fn take(
         let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
         if let Err(error) = folder.and_then(|()| write_file_atomically(path, &bytes)) {
             let file = path.display();
-            tracing::warn!(%file, %error, "a revocation list is in force, but not kept for a restart");
+            tracing::warn!(%file, %error, "applied a CRL, but cannot cache it on disk");
         }
     }
     checker.change_lists(|held| held.set_url(at, Ok(lists.clone())));

@@ -1,4 +1,4 @@
-//! The lists that a broker holds for one set of authorities, and what follows from them. Pure.
+//! The CRL store for one set of CAs, with revocation lookup and status reporting. Pure.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use rustls::CertificateError;
 use super::list::List;
 use crate::checks::shown;
 
-/// How far a fetched list may be dated ahead, in seconds. It would keep all lists out until its day.
+/// Maximum seconds that a fetched CRL may be postdated. It would block updates until its date.
 const AHEAD_MAX: i64 = 86_400;
-/// Most lists that are kept of one URL. A download that would make them more is refused.
+/// Maximum CRLs per URL. A download that would exceed it is rejected.
 const LISTS_MAX: usize = 64;
 
-/// What came from one URL.
+/// The download state of one URL.
 #[derive(Clone)]
 struct Fetched {
     url: String,
@@ -25,25 +25,25 @@ struct Fetched {
     failure: Option<String>,
 }
 
-/// The lists of a file and of URLs.
+/// The CRLs from a file and from URLs.
 #[derive(Clone)]
 pub(crate) struct Held {
     when_stale: WhenStale,
     path: Option<PathBuf>,
     file: Vec<Arc<List>>,
-    /// The lists that are kept, although the file no longer has one of their issuer.
+    /// CRLs retained although the file no longer has one from their issuer.
     lacking: Vec<Arc<List>>,
-    /// Who was trusted when the file was last read.
+    /// The trusted CAs when the file was last read.
     authorities: Arc<[Facts]>,
-    /// The keys of those signers of its lists that are no longer trusted.
+    /// Keys of CRL signers that are no longer trusted.
     departed: Vec<Vec<u8>>,
-    /// The issuers of lists that came in place of a lacking one. They may go when that is undone.
+    /// Issuers whose CRLs displaced a missing one. They may be removed when that is reverted.
     strays: Vec<Vec<u8>>,
     fetched: Vec<Fetched>,
 }
 
 impl Held {
-    /// No lists yet; `None`: there will be none.
+    /// Creates an empty store; `None` if no CRLs are configured.
     pub(crate) fn new(settings: &RevocationChecks, path: Option<&Path>) -> Option<Self> {
         let usual = if path.is_some() { WhenStale::Refuse } else { WhenStale::Keep };
         let nothing = |url: &String| Fetched { url: url.clone(), lists: Vec::new(), failure: None };
@@ -63,22 +63,22 @@ impl Held {
         self.file.iter().chain(self.fetched.iter().flat_map(|fetched| &fetched.lists))
     }
 
-    /// A list that is dated ahead counts already, and replaces the one before only at its time.
+    /// A postdated CRL applies immediately, but supersedes its predecessor only at its date.
     fn is_in_force(&self, list: &List, now: i64) -> bool {
         !self.all().any(|other| other.this_update <= now && other.is_newer_than(list))
     }
 
-    /// The lists in force whose signatures are verified.
+    /// The active CRLs with verified signatures.
     pub(crate) fn in_force(&self, now: i64) -> Vec<Arc<List>> {
         let lists =
             self.all().filter(|list| list.signer().is_some() && self.is_in_force(list, now));
         lists.cloned().collect()
     }
 
-    /// Whether a certificate holds by the lists of its issuer.
+    /// Checks a certificate against its issuer's CRLs.
     ///
     /// # Errors
-    /// It is revoked; or its issuer has no list, or only a stale one, and the setting refuses that.
+    /// It is revoked, or the issuer's CRL is missing or stale and the settings forbid that.
     pub(crate) fn check(
         &self,
         certificate: &[u8],
@@ -94,7 +94,7 @@ impl Held {
         lists.retain(|list| list.covers(certificate));
         let keeps = self.when_stale == WhenStale::Keep;
         if lists.is_empty() {
-            // Only a URL that has given nothing yet excuses it, and that has its alarm.
+            // Tolerate a missing CRL only until a URL's first download, which has its own alert.
             let is_awaited = keeps && self.fetched.iter().any(|fetched| fetched.lists.is_empty());
             return if is_awaited {
                 Ok(())
@@ -108,12 +108,12 @@ impl Held {
         }
     }
 
-    /// Takes the lists of the file. An issuer keeps its old list if the new one has another's signature,
-    /// or if it is still trusted and has none.
+    /// Replaces the file's CRLs. An issuer keeps its old CRL if the new one has a different signer,
+    /// or if it is still trusted and has no new CRL.
     pub(crate) fn set_file(&mut self, mut lists: Vec<Arc<List>>, authorities: &[Facts]) {
         self.follow(authorities);
-        // Each test notes the signer that it finds. An intermediate that only clients send is known
-        // from its last list.
+        // Each check caches the signer that it finds. An intermediate that only clients send is
+        // known from its previous CRL.
         for list in lists.iter().chain(self.fetched.iter().flat_map(|fetched| &fetched.lists)) {
             let is_known = |old: &Arc<List>| {
                 old.signer().is_some_and(|key| list.is_signed_as(&old.issuer, key))
@@ -142,8 +142,8 @@ impl Held {
         (self.file, self.lacking) = (lists, lacking);
     }
 
-    /// Notes which signers of the file's lists are no longer trusted. An intermediate that only clients
-    /// send counts until any authority leaves, because its root is not known here.
+    /// Records which CRL signers are no longer trusted. An intermediate that only clients send
+    /// counts as trusted until any CA is removed, because its root is unknown here.
     fn follow(&mut self, authorities: &[Facts]) {
         let stays = |old: &Facts| {
             authorities.iter().any(|new| new.subject == old.subject && new.key == old.key)
@@ -155,17 +155,17 @@ impl Held {
         self.authorities = authorities.into();
     }
 
-    /// The lists of the URL with this number.
+    /// The CRLs of the URL at this index.
     pub(crate) fn of_url(&self, at: usize) -> &[Arc<List>] {
         self.fetched.get(at).map(|fetched| &fetched.lists[..]).unwrap_or_default()
     }
 
-    /// When the first of them runs out.
+    /// The earliest `nextUpdate` among that URL's CRLs.
     pub(crate) fn next_update(&self, at: usize) -> Option<i64> {
         self.of_url(at).iter().filter_map(|list| list.next_update).min()
     }
 
-    /// Notes how a fetch has ended. After a failure the lists stay.
+    /// Records a fetch result. On failure the previous CRLs are kept.
     pub(crate) fn set_url(&mut self, at: usize, result: Result<Vec<Arc<List>>, String>) {
         let Some(fetched) = self.fetched.get_mut(at) else { return };
         match result {
@@ -181,8 +181,8 @@ impl Held {
                 && (authorities.iter().any(|one| one.subject == list.issuer)
                     || self.all().any(|one| one.issuer == list.issuer && one.signer().is_some()))
         };
-        // An intermediate that only clients send can't be taken out of the CA file. Its alarm ends with
-        // its last list.
+        // An intermediate that only clients send cannot be removed from the CA file, so its alert
+        // clears when its last CRL expires.
         let is_over = |list: &Arc<List>| {
             self.lacking.iter().any(|kept| Arc::ptr_eq(kept, list))
                 && list.is_stale(now)
@@ -218,11 +218,11 @@ impl Held {
 
     fn stale(&self, list: &List) -> String {
         let follows = match self.when_stale {
-            WhenStale::Keep => "it stays in force, and later revocations are not known",
-            WhenStale::Refuse => "all its certificates are refused",
+            WhenStale::Keep => "it remains in effect, and later revocations are unknown",
+            WhenStale::Refuse => "all certificates from this CA are refused",
         };
         format!(
-            "the list of \"{}\" is out of date since {}: {follows}. Publish a new list, or set the \
+            "the CRL of \"{}\" expired at {}: {follows}. Publish a new CRL, or correct the \
              broker's clock",
             list.issuer_name,
             date(list.next_update.unwrap_or_default()),
@@ -235,25 +235,25 @@ impl Held {
             WhenStale::Keep if is_awaited => "admitted unchecked",
             _ => "refused",
         };
-        format!("there is no list yet: certificates whose issuer has none are {follows}")
+        format!("no CRL is loaded yet: certificates whose issuer has no CRL are {follows}")
     }
 }
 
 fn lacks(path: &Path, issuer: &str) -> String {
     format!(
-        "{} no longer has a list of \"{issuer}\", so the last one stays in force: add its list. If \
-         that CA is no longer in use, take it out of the CA file, or restart the broker",
+        "{} no longer contains a CRL of \"{issuer}\", so the last one remains in effect: add its \
+         CRL. If that CA is no longer in use, remove it from the CA file, or restart the broker",
         path.display()
     )
 }
 
-/// Says so if the CA of a verified list may no longer sign lists.
+/// Returns an error message if the CA of a verified CRL may no longer sign CRLs.
 fn unfit(list: &List, authorities: &[Facts]) -> Option<String> {
     let mut signers = authorities.iter().filter(|one| list.is_of(one)).peekable();
     (signers.peek().is_some() && !signers.any(Facts::may_sign_lists)).then(|| {
         format!(
-            "the new certificate of \"{}\" may not sign lists, so its devices are refused after the \
-             next restart: reissue it with the key usage cRLSign",
+            "the new certificate of \"{}\" may not sign CRLs, so its devices will be refused after \
+             the next restart: reissue it with the key usage cRLSign",
             list.issuer_name
         )
     })
@@ -262,23 +262,23 @@ fn unfit(list: &List, authorities: &[Facts]) -> Option<String> {
 fn not_signed(list: &List) -> String {
     if let Some(algorithm) = unknown_algorithm(&list.der) {
         return format!(
-            "the list of \"{}\" is signed with {algorithm}, which is not accepted: publish it with \
+            "the CRL of \"{}\" is signed with {algorithm}, which is not accepted: sign it with \
              SHA-256, SHA-384 or SHA-512",
             list.issuer_name
         );
     }
     format!(
-        "the list of \"{}\" is not signed by a trusted CA of that name that may sign lists: name the \
-         right list, or add the certificate of its signer to the CA file",
+        "the CRL of \"{}\" is not signed by a trusted CA of that name that may sign CRLs: specify \
+         the correct CRL, or add its signer's certificate to the CA file",
         list.issuer_name
     )
 }
 
-/// The lists of a URL after a download. A list that the download lacks stays while its CA is trusted, so
-/// that nobody can make room for an older one.
+/// Merges a download into a URL's CRLs. A CRL missing from the download is kept while its CA is
+/// trusted, which prevents a rollback to an older CRL.
 ///
 /// # Errors
-/// Why the download is refused as a whole.
+/// Why the whole download is rejected.
 pub(crate) fn merge(
     old: &[Arc<List>],
     download: &[u8],
@@ -287,12 +287,12 @@ pub(crate) fn merge(
 ) -> Result<Vec<Arc<List>>, String> {
     let is_trusted = |list: &List| authorities.iter().any(|one| list.is_of(one));
     let old: Vec<_> = old.iter().filter(|list| is_trusted(list)).collect();
-    let too_many = || format!("it holds over {LISTS_MAX} lists: spread them over several URLs");
+    let too_many = || format!("the download has over {LISTS_MAX} CRLs: use several URLs");
     let mut lists = List::all_of(download)?;
     if let Some(damage) = damage(download) {
-        return Err(format!("it {damage}"));
+        return Err(format!("the download {damage}"));
     }
-    // Each costs a signature, and a comparison with all others.
+    // Each CRL costs a signature check and a comparison with all others.
     if lists.len() > LISTS_MAX {
         return Err(too_many());
     }
@@ -305,7 +305,9 @@ pub(crate) fn merge(
         }
         if list.this_update > now.saturating_add(AHEAD_MAX) {
             let date = date(list.this_update);
-            return Err(format!("the list is dated {date}: set the clock of the broker or the CA"));
+            return Err(format!(
+                "the CRL is dated {date}: correct the clock of the broker or the CA"
+            ));
         }
     }
     let editions = lists.clone();
@@ -313,8 +315,8 @@ pub(crate) fn merge(
     for list in &lists {
         if let Some(newer) = old.iter().find(|old| old.is_newer_than(list)) {
             return Err(format!(
-                "the list of {} is older than the one in use, of {}: publish the newest one, and look \
-                 for a cache in between",
+                "the CRL dated {} is older than the one in use, dated {}: publish the latest CRL, \
+                 and check for a caching proxy",
                 date(list.this_update),
                 date(newer.this_update),
             ));

@@ -1,4 +1,4 @@
-//! One revocation list, of X.509 version 1 or 2, from PEM or DER. Pure.
+//! Parses and verifies X.509 v1 and v2 CRLs, in PEM or DER. Pure.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -15,14 +15,14 @@ use x509_parser::x509::RelativeDistinguishedName;
 
 use broker_process::sync::lock;
 
-const BROKEN: &str = "a list in it is cut short or damaged: publish the whole list";
-/// Most keys that a list remembers as not its signer's. Only CAs with its issuer's name are tried.
+const BROKEN: &str = "a CRL is truncated or damaged: publish the complete CRL";
+/// Maximum cached non-signer keys per CRL. Only CAs with the issuer's name are tried.
 const REFUTED_MAX: usize = 1_024;
 
-/// Which of its issuer's certificates a list is about. Source: RFC 5280 section 5.2.5.
+/// Which of the issuer's certificates a CRL covers. Source: RFC 5280 section 5.2.5.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Scope {
-    /// The names of its distribution point; `None`: it is about all.
+    /// The distribution point names; `None` covers all.
     points: Option<Vec<Point>>,
     only_authorities: bool,
 }
@@ -36,37 +36,36 @@ enum Point {
     Other(u8, Vec<u8>),
 }
 
-/// A revocation list. It counts for an issuer once its signature is verified.
+/// A CRL. It applies to an issuer once its signature is verified.
 pub(crate) struct List {
     pub der: Vec<u8>,
     /// The issuer's name in DER.
     pub issuer: Vec<u8>,
-    /// The same for people.
+    /// The issuer's name for display.
     pub(super) issuer_name: String,
     /// Unix seconds.
     pub(super) this_update: i64,
-    /// Unix seconds. `None`: it doesn't end.
+    /// Unix seconds; `None` if it never expires.
     pub(super) next_update: Option<i64>,
     pub serials: HashSet<Box<[u8]>>,
     number: Option<BigUint>,
     scope: Scope,
-    /// The key that has signed it. A list may be megabytes long, so it is verified once.
+    /// The verified signing key, cached because a CRL may be megabytes long.
     signer: OnceLock<Vec<u8>>,
-    /// The keys that were tried, and have not signed it.
+    /// Keys that failed signature verification.
     refuted: Mutex<HashSet<Vec<u8>>>,
 }
 
 impl List {
-    /// The lists of a file or a download: PEM, or DER one after the other. Lists of a kind that is not
-    /// read here are left out if there are others.
+    /// Parses PEM or concatenated DER CRLs. Unsupported kinds are skipped if there are others.
     ///
     /// # Errors
-    /// What it holds instead, and what to do.
+    /// A description of the invalid content, with a remedy.
     pub(crate) fn all_of(bytes: &[u8]) -> Result<Vec<Arc<Self>>, String> {
         let (mut lists, mut unread) = (Vec::new(), None);
         for der in split(bytes)? {
             let Ok(([], parsed)) = CertificateRevocationList::from_der(&der) else {
-                return Err("it holds something else, or a damaged list: publish a CRL".to_owned());
+                return Err("the content is not a valid CRL: publish a CRL".to_owned());
             };
             if parsed.tbs_cert_list.signature != parsed.signature_algorithm {
                 return Err(BROKEN.to_owned());
@@ -78,7 +77,7 @@ impl List {
         }
         match unread {
             Some(kind) if lists.is_empty() => {
-                Err(format!("it is {kind}, which is not read: name the CA's complete list"))
+                Err(format!("{kind} is not supported: specify the CA's complete CRL"))
             }
             _ => Ok(lists),
         }
@@ -102,12 +101,12 @@ impl List {
         }
     }
 
-    /// The key that has signed it, if that was found.
+    /// The signing key, if known.
     pub(super) fn signer(&self) -> Option<&[u8]> {
         self.signer.get().map(Vec::as_slice)
     }
 
-    /// Whether the holder of this name and key has signed it.
+    /// Whether the CRL was signed with this issuer name and key.
     pub(super) fn is_signed_as(&self, name: &[u8], key: &[u8]) -> bool {
         if self.issuer == name && self.signer().is_none() {
             self.try_key(key);
@@ -115,7 +114,7 @@ impl List {
         self.issuer == name && self.signer() == Some(key)
     }
 
-    /// Verifies the signature once for each key. Other threads wait for the verdict.
+    /// Verifies the signature once per key. Other threads wait for the result.
     fn try_key(&self, key: &[u8]) {
         let mut refuted = lock(&self.refuted);
         if self.signer().is_some() || refuted.contains(key) {
@@ -128,19 +127,19 @@ impl List {
         }
     }
 
-    /// Whether it is a list of this authority. One that was verified stays so when its CA is reissued
-    /// without the right to sign lists.
+    /// Whether this CA issued the CRL. A verified CRL stays valid if its CA is reissued without
+    /// `cRLSign`.
     pub(super) fn is_of(&self, issuer: &Facts) -> bool {
         (issuer.may_sign_lists() || self.signer().is_some())
             && self.is_signed_as(&issuer.subject, &issuer.key)
     }
 
-    /// Whether both are editions of one list.
+    /// Whether both are versions of the same CRL.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         self.issuer == other.issuer && self.scope == other.scope && self.signer() == other.signer()
     }
 
-    /// The date comes first, because a CA that is restored from a backup counts again.
+    /// Compares dates first, because a CA restored from a backup reuses CRL numbers.
     pub(super) fn is_newer_than(&self, other: &Self) -> bool {
         self.is_like(other) && (self.this_update, &self.number) > (other.this_update, &other.number)
     }
@@ -149,7 +148,7 @@ impl List {
         self.next_update.is_some_and(|next| next < now)
     }
 
-    /// Whether it would name this certificate of its issuer, if that were revoked.
+    /// Whether this certificate of the same issuer is within the CRL's scope.
     pub(super) fn covers(&self, certificate: &[u8]) -> bool {
         let Some(own) = &self.scope.points else { return !self.scope.only_authorities };
         let is_named = |named: Vec<Point>| named.iter().any(|point| own.contains(point));
@@ -161,32 +160,32 @@ fn split(bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let lists = pem::lists(bytes).ok_or(BROKEN)?;
     let instead = match bytes.trim_ascii() {
         _ if !lists.is_empty() => return Ok(lists),
-        [] => "it is empty",
-        [b'<', ..] => "it is a web page",
-        _ => "it is not in DER, and has no line -----BEGIN X509 CRL-----",
+        [] => "the content is empty",
+        [b'<', ..] => "the content is a web page",
+        _ => "the content is not DER, and has no line -----BEGIN X509 CRL-----",
     };
-    Err(format!("{instead}: name the CA's CRL, in PEM or DER"))
+    Err(format!("{instead}: specify the CA's CRL, in PEM or DER"))
 }
 
 /// # Errors
-/// The kind of list that it is, where that can't stand for a complete one.
+/// The kind of CRL, if it cannot serve as a complete CRL.
 fn scope_of(list: &CertificateRevocationList<'_>) -> Result<Scope, &'static str> {
     let mut scope = Scope::default();
     for extension in list.extensions() {
         match extension.parsed_extension() {
-            _ if extension.oid == OID_X509_EXT_DELTA_CRL_INDICATOR => return Err("a delta list"),
+            _ if extension.oid == OID_X509_EXT_DELTA_CRL_INDICATOR => return Err("a delta CRL"),
             ParsedExtension::IssuingDistributionPoint(point) => {
                 if point.indirect_crl {
-                    return Err("an indirect list");
+                    return Err("an indirect CRL");
                 }
                 if point.only_some_reasons.is_some() || point.only_contains_attribute_certs {
-                    return Err("a list of some reasons, or of attribute certificates");
+                    return Err("a CRL limited to some reasons or to attribute certificates");
                 }
                 scope.points = point.distribution_point.as_ref().map(names);
                 scope.only_authorities = point.only_contains_ca_certs;
             }
             ParsedExtension::CRLNumber(_) | ParsedExtension::AuthorityKeyIdentifier(_) => {}
-            _ if extension.critical => return Err("a list with an unknown critical extension"),
+            _ if extension.critical => return Err("a CRL with an unknown critical extension"),
             _ => {}
         }
     }
@@ -228,7 +227,7 @@ fn names(point: &DistributionPointName<'_>) -> Vec<Point> {
     points.collect()
 }
 
-/// A text is the same in every string type.
+/// Normalises attributes, so that the ASN.1 string type does not affect comparison.
 fn attributes(part: &RelativeDistinguishedName<'_>) -> Vec<(String, Vec<u8>)> {
     let all = part.iter().map(|one| {
         let value =

@@ -1,4 +1,4 @@
-//! Revocation lists of the CAs that issue clients' certificates, from a file and from URLs.
+//! Certificate revocation lists (CRLs) of client CAs, loaded from a file and from URLs.
 
 mod fetch;
 mod held;
@@ -20,10 +20,10 @@ use super::error::TlsError;
 use super::files::warn_of_damage;
 use super::intake::Intake;
 
-/// Longest file or download: some 500,000 entries in PEM.
+/// Maximum file or download size: about 500,000 entries in PEM.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The lists of a file, at least one; none without a file.
+/// Reads the CRL file, if configured. It must contain at least one CRL.
 pub(super) fn read_lists(
     path: Option<&Path>,
     intake: &mut Intake,

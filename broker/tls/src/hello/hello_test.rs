@@ -1,4 +1,4 @@
-//! Reading a ClientHello.
+//! ClientHello parsing tests.
 
 use super::{ClientHello, HELLO_BYTES_MAX, WOLFSSL_ORDER};
 

@@ -1,6 +1,6 @@
-//! Why a client and a listener have no TLS parameters in common.
+//! Diagnoses why a client and a listener share no TLS parameters.
 //!
-//! rustls names the first check that fails, which is often not the cause: a PSK client fails for its
+//! rustls reports the first failed check, which is often not the cause: a PSK client fails for its
 //! missing curves, and an RSA-only client for its cipher suites.
 
 use std::cell::Cell;
@@ -38,9 +38,9 @@ impl ClientHello {
         let shared =
             || provider.cipher_suites.iter().filter(|it| self.suites.contains(&it.suite().into()));
         let cause = match why {
-            _ if !self.offers_tls12 => "speaks neither TLS 1.2 nor 1.3: upgrade its TLS library",
+            _ if !self.offers_tls12 => "supports neither TLS 1.2 nor 1.3: upgrade its TLS library",
             P::SupportedVersionsExtensionRequired | P::Tls12NotOfferedOrEnabled => {
-                "does not offer TLS 1.3, which this listener requires: turn it on in the client, or \
+                "does not offer TLS 1.3, which this listener requires: enable it in the client, or \
                  remove tls13_only (tls_version)"
             }
             _ if shared().next().is_none() => return Some(self.unsupported_suites()),
@@ -48,16 +48,16 @@ impl ClientHello {
                 if shared()
                     .any(|it| key.is_some_and(|key| it.usable_for_signature_algorithm(key))) =>
             {
-                "offers no supported cipher suite for its highest TLS version: turn on AES-GCM or \
+                "offers no supported cipher suite for its highest TLS version: enable AES-GCM or \
                  ChaCha20-Poly1305 for that version"
             }
             P::NoCipherSuitesInCommon | P::NoSignatureSchemesInCommon => return key.map(wrong_key),
             P::NoKxGroupsInCommon | P::NamedGroupsExtensionRequired => {
-                "offers no supported curve for the key exchange: turn on X25519, P-256 or P-384 in it"
+                "offers no supported curve for the key exchange: enable X25519, P-256 or P-384"
             }
             P::SignatureAlgorithmsExtensionRequired => {
-                "sends no signature_algorithms extension, so it accepts only SHA-1 or a PSK: turn on \
-                 certificates with SHA-256 in it"
+                "sends no signature_algorithms extension, so it accepts only SHA-1 or a PSK: \
+                 enable certificates with SHA-256 in the client"
             }
             _ => return None,
         };
@@ -67,8 +67,8 @@ impl ClientHello {
     fn unsupported_suites(&self) -> String {
         let kinds: BTreeSet<_> = self.suites.iter().copied().filter_map(kind_of).collect();
         format!(
-            "the client offers only unsupported cipher suites ({}): turn on ECDHE with AES-GCM or \
-             ChaCha20-Poly1305 in it, or terminate its TLS at a proxy",
+            "the client offers only unsupported cipher suites ({}): enable ECDHE with AES-GCM or \
+             ChaCha20-Poly1305 in the client, or terminate its TLS at a proxy",
             Vec::from_iter(kinds).join(", ")
         )
     }
@@ -81,12 +81,12 @@ fn wrong_key(key: SignatureAlgorithm) -> String {
         _ => ("Ed25519", "RSA or EC", "Ed25519"),
     };
     format!(
-        "the server certificate has an {has} key, whose signatures the client does not accept: give the \
-         broker a certificate with an {other} key, or turn on {needed} in the client"
+        "the server certificate has an {has} key, whose signatures the client does not accept: use \
+         a server certificate with an {other} key, or enable {needed} in the client"
     )
 }
 
-/// Why a cipher suite is unsupported, by its IANA number. `None`: it is only a signal.
+/// Why a cipher suite is unsupported, by IANA number; `None` for signalling values.
 const fn kind_of(suite: u16) -> Option<&'static str> {
     Some(match suite {
         0xFF | 0x5600 => return None,

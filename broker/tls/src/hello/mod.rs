@@ -38,7 +38,7 @@ const PSK_KEY_EXCHANGE_MODES: usize = 45;
 const WOLFSSL_ORDER: [usize; 4] =
     [PSK_KEY_EXCHANGE_MODES, SUPPORTED_VERSIONS, SIGNATURE_ALGORITHMS, SUPPORTED_GROUPS];
 
-/// What a client offers and asks for. The default asks for nothing.
+/// The client's offered parameters and requested limits. The default requests nothing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ClientHello {
     offers_tls12: bool,

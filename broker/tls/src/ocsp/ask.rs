@@ -1,4 +1,4 @@
-//! Asks responders about the certificates that clients have shown, at a set pace. IO: network.
+//! Rate-limited OCSP queries for client certificates. IO: network.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -17,12 +17,12 @@ use broker_process::sync::lock;
 const REFRESH_SECONDS: u32 = 86_400;
 const REQUESTS_PER_SECOND: u32 = 20;
 const ENTRIES_MAX: u32 = 100_000;
-/// Most questions under way. The others wait in the cache.
+/// Maximum concurrent requests. Others wait in the cache.
 const REQUESTS_MAX: usize = 8;
-/// Between two looks while no question is due.
+/// Polling interval while no request is due.
 const IDLE: Duration = Duration::from_millis(200);
 
-/// The questions about the clients of one set of authorities.
+/// The OCSP client for one set of client CAs.
 pub(crate) struct Asker {
     settings: ClientOcsp,
     cache: Mutex<Cache>,
@@ -39,8 +39,8 @@ impl Asker {
         lock(&self.cache)
     }
 
-    /// Notes a verified certificate, and says whether it is known to be revoked. It never waits for a
-    /// responder.
+    /// Registers a verified certificate, and returns whether it is known to be revoked. Never waits
+    /// for a responder.
     pub(crate) fn note(&self, certificate: &[u8], facts: &Facts, issuer: &Facts) -> bool {
         let ClientOcsp { url, url_from_certificate, .. } = &self.settings;
         Responder::of(certificate, issuer, url.as_deref(), *url_from_certificate)
@@ -59,7 +59,7 @@ impl Asker {
         }
     }
 
-    /// Asks for as long as it is polled.
+    /// Sends due requests until cancelled.
     pub(crate) async fn run(&self, clock: &dyn TlsClock) {
         let per_second = self.settings.requests_per_second.unwrap_or(REQUESTS_PER_SECOND);
         let pause = Duration::from_secs(1) / per_second.max(1);

@@ -1,6 +1,6 @@
-//! What responders have said of clients' certificates, and which one is asked about next. Pure.
+//! The OCSP status cache and refresh schedule for client certificates. Pure.
 //!
-//! The cache is the queue: each certificate has one entry, and one place in the order of questions.
+//! The cache doubles as the request queue: each certificate has one entry and one queue position.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use super::message::{Answer, Responder, Status};
 use crate::checks::{after_failure, after_success};
 
-/// Responders that entries share. Entries of further ones have their own copy.
+/// Maximum interned responders. Beyond it, each entry has its own copy.
 const SHARED_MAX: usize = 1_024;
 
-/// One certificate, and whom to ask about it.
+/// A certificate and its responder.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Question {
     pub responder: Arc<Responder>,
@@ -20,59 +20,59 @@ pub(crate) struct Question {
 
 struct Entry {
     question: Question,
-    /// The end of the certificate.
+    /// The certificate's expiry.
     not_after: i64,
-    /// The number of its latest handshake.
+    /// The sequence number of its latest handshake.
     seen: u64,
-    /// When it is asked about; 0: first of all. `None`: the question is under way.
+    /// When the next request is due; 0 for top priority, `None` while in flight.
     due: Option<i64>,
-    /// The date of the latest answer that was good or revoked.
+    /// The date of the latest `good` or `revoked` response.
     as_of: i64,
     is_revoked: bool,
     failures: u32,
 }
 
-/// The numbers of the questions to OCSP responders.
+/// OCSP statistics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OcspCounts {
-    /// Certificates that are watched.
+    /// Tracked certificates.
     pub entries: u64,
-    /// Those whose question is due.
+    /// Certificates with a request due.
     pub waiting: u64,
-    /// Those that were forgotten to make room.
+    /// Certificates evicted from the full cache.
     pub evicted: u64,
-    /// Answers `good`.
+    /// `good` responses.
     pub good: u64,
-    /// Answers `revoked`.
+    /// `revoked` responses.
     pub revoked: u64,
-    /// Answers `unknown`.
+    /// `unknown` responses.
     pub unknown: u64,
-    /// Questions without a valid answer.
+    /// Requests without a valid response.
     pub failed: u64,
 }
 
-/// The certificates that are watched. A full cache forgets the one that has not connected for the
-/// longest time, and a revoked one only when there are no others.
+/// The tracked certificates. A full cache evicts the least recently seen, and revoked certificates
+/// last.
 pub(crate) struct Cache {
     entries_max: usize,
     refresh: u32,
     responders: HashSet<Arc<Responder>>,
     numbers: HashMap<Question, u64>,
     entries: HashMap<u64, Entry>,
-    /// Time and entry.
+    /// Ordered by due time and entry ID.
     due: BTreeSet<(i64, u64)>,
-    /// Whether it is revoked, its latest handshake, and the entry.
+    /// Eviction order: revoked flag, latest handshake, entry ID.
     oldest: BTreeSet<(bool, u64, u64)>,
     handshakes: u64,
     /// Grows when the set of revoked certificates changes.
     generation: u64,
     counts: OcspCounts,
-    /// Why the latest question has failed.
+    /// The latest request's error.
     failure: Option<String>,
 }
 
 impl Cache {
-    /// `refresh`: most seconds between two questions about a certificate.
+    /// `refresh` is the maximum interval between requests for a certificate, in seconds.
     pub(crate) fn new(entries_max: usize, refresh: u32) -> Self {
         Self {
             entries_max,
@@ -89,7 +89,7 @@ impl Cache {
         }
     }
 
-    /// Notes the certificate of a handshake, and says whether it is known to be revoked.
+    /// Registers a handshake's certificate, and returns whether it is known to be revoked.
     pub(crate) fn note(&mut self, responder: Responder, serial: &[u8], not_after: i64) -> bool {
         let responder =
             self.responders.get(&responder).cloned().unwrap_or_else(|| responder.into());
@@ -136,7 +136,7 @@ impl Cache {
         Some(entry)
     }
 
-    /// The next question that is due. Certificates that were never asked about come first.
+    /// Returns the next due request. Unchecked certificates come first.
     pub(crate) fn next_question(&mut self, now: i64) -> Option<Question> {
         self.due.first().filter(|(due, _)| *due <= now)?;
         let (_, number) = self.due.pop_first()?;
@@ -145,7 +145,7 @@ impl Cache {
         Some(entry.question.clone())
     }
 
-    /// Notes how a question has ended. Only a newer `good` takes a `revoked` back.
+    /// Records a request's result. Only a newer `good` overrides `revoked`.
     pub(crate) fn answer(&mut self, question: &Question, result: Result<Answer, String>, now: i64) {
         *match result.as_ref().map(|answer| answer.status) {
             Ok(Status::Good) => &mut self.counts.good,
@@ -191,7 +191,7 @@ impl Cache {
         revoked.filter_map(|(_, _, number)| Some(&self.entries.get(number)?.question))
     }
 
-    /// Why the latest question has failed.
+    /// The latest request's error.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.clone()
     }

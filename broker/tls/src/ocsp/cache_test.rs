@@ -1,4 +1,4 @@
-//! What is asked when, and what is stapled, on an injected clock.
+//! Tests of OCSP scheduling and stapling, on an injected clock.
 
 use super::cache::{Cache, Question};
 use super::message::{Answer, Responder, Status};

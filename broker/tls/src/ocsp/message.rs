@@ -1,4 +1,4 @@
-//! OCSP requests, and the verification of responses. Source: RFC 6960, RFC 5019. Pure.
+//! Encodes OCSP requests and verifies responses. Source: RFC 6960, RFC 5019. Pure.
 
 use broker_certificates::{Facts, date, is_signature, is_signed_by};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -15,17 +15,18 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::oid_registry::OID_PKIX_ACCESS_DESCRIPTOR_OCSP;
 use x509_parser::prelude::FromDer as _;
 
-/// It only names the issuer, and is the one hash that all responders know. Source: RFC 5019 section 2.1.1.
+/// Used only to identify the issuer; the only hash that all responders support. Source: RFC 5019
+/// section 2.1.1.
 const SHA1: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.14.3.2.26");
 const BASIC_RESPONSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1.1");
 /// How far the responder's clock may be ahead, in seconds.
 const AHEAD_MAX: i64 = 300;
-/// How long a response without a next update counts, in seconds.
+/// Validity of a response without `nextUpdate`, in seconds.
 const UNDATED_SECONDS: i64 = 3_600;
-/// Certificates of a response among which its signer is looked for.
+/// Maximum certificates in a response that are tried as its signer.
 const SIGNERS_MAX: usize = 8;
 
-/// Whom to ask about the certificates of one issuer.
+/// The OCSP responder for one issuer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Responder {
     pub url: String,
@@ -35,7 +36,7 @@ pub(crate) struct Responder {
     pub key: Vec<u8>,
 }
 
-/// What a responder says of a certificate.
+/// A certificate's OCSP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
     Good,
@@ -48,7 +49,7 @@ pub(crate) enum Status {
 pub(crate) struct Answer {
     pub status: Status,
     pub this_update: i64,
-    /// The last second at which it counts.
+    /// The last second of validity.
     pub end: i64,
 }
 
@@ -77,20 +78,20 @@ impl Responder {
         })
     }
 
-    /// The request about one certificate. It has no nonce, so a responder may answer from its cache.
+    /// Encodes a request for one certificate. It has no nonce, so responders may use their cache.
     pub(crate) fn request(&self, serial: &[u8]) -> Result<Vec<u8>, String> {
         let request = self.id(serial).and_then(|req_cert| {
             let request_list = vec![Request { req_cert, single_request_extensions: None }];
             let tbs_request = TbsRequest { request_list, ..TbsRequest::default() };
             OcspRequest { tbs_request, optional_signature: None }.to_der()
         });
-        request.map_err(|error| format!("no request can be made of the certificate: {error}"))
+        request.map_err(|error| format!("cannot build an OCSP request: {error}"))
     }
 
-    /// Verifies the response about one certificate.
+    /// Verifies the response for one certificate.
     ///
     /// # Errors
-    /// Why it does not count, and what to do.
+    /// Why the response is invalid, with a remedy.
     pub(crate) fn verify(
         &self,
         response: &[u8],
@@ -100,15 +101,15 @@ impl Responder {
         let response = OcspResponse::from_der(response).map_err(unreadable)?;
         if response.response_status != OcspResponseStatus::Successful {
             let status = response.response_status;
-            return Err(format!("the responder answers {status:?}: check that it serves this CA"));
+            return Err(format!("the responder returned {status:?}: check that it serves this CA"));
         }
         let bytes = response.response_bytes.filter(|bytes| bytes.response_type == BASIC_RESPONSE);
         let bytes = bytes.ok_or("the response is not of the basic type")?.response;
         let basic = BasicOcspResponse::from_der(bytes.as_bytes()).map_err(unreadable)?;
         let signer_end = self.signer_end(bytes.as_bytes(), &basic, now).map_err(unreadable)?;
         let signer_end = signer_end.ok_or(
-            "the response is signed neither by the issuer nor by a valid certificate of the issuer \
-             for OCSP signing: check the URL and the responder's certificate. SHA-1 is not taken",
+            "the response is signed neither by the issuer nor by a valid delegated OCSP signer: \
+             check the URL and the responder's certificate. SHA-1 is not accepted",
         )?;
         let id = self.id(serial).map_err(unreadable)?;
         let data = &basic.tbs_response_data;
@@ -116,17 +117,17 @@ impl Responder {
         let single =
             about.max_by_key(|single| matches!(single.cert_status, CertStatus::Revoked(_)));
         let single =
-            single.ok_or("the response is about another certificate: check the responder")?;
+            single.ok_or("the response is for another certificate: check the responder")?;
         let extensions = data.response_extensions.iter().chain(&single.single_extensions);
         if extensions.flatten().any(|extension| extension.critical) {
-            return Err("the response has a critical extension that is not known here".to_owned());
+            return Err("the response has an unknown critical extension".to_owned());
         }
         let this_update = seconds(single.this_update);
         let end = single.next_update.map_or(this_update.saturating_add(UNDATED_SECONDS), seconds);
         if this_update > now.saturating_add(AHEAD_MAX) || end < now {
             return Err(format!(
-                "the response holds from {} to {}, which is not now: check the clocks of the broker \
-                 and of the responder",
+                "the response is valid only from {} to {}: check the clocks of the broker and the \
+                 responder",
                 date(this_update),
                 date(end),
             ));
@@ -139,14 +140,14 @@ impl Responder {
         Ok(Answer { status, this_update, end: end.min(signer_end) })
     }
 
-    /// Until when the signer of a response may speak for the issuer; `None`: it may not.
+    /// When the signer's authorisation by the issuer expires; `None` if it is not authorised.
     fn signer_end(
         &self,
         raw: &[u8],
         basic: &BasicOcspResponse,
         now: i64,
     ) -> der::Result<Option<i64>> {
-        // The signature is over the bytes as they came.
+        // The signature covers the raw bytes as received.
         let mut reader = SliceReader::new(AnyRef::from_der(raw)?.value())?;
         let message = reader.tlv_bytes()?;
         let algorithm = AnyRef::from_der(reader.tlv_bytes()?)?.value();
@@ -171,7 +172,7 @@ impl Responder {
 }
 
 fn unreadable(_: der::Error) -> String {
-    "the answer is no OCSP response, or is cut short: check the URL".to_owned()
+    "the OCSP response is malformed or truncated: check the URL".to_owned()
 }
 
 /// The parameters of the hash may be absent or NULL.

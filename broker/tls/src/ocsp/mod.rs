@@ -1,5 +1,4 @@
-//! OCSP: asked about clients' certificates, and stapled to the server's. No handshake waits for a
-//! responder.
+//! OCSP checks of client certificates, and OCSP stapling. Handshakes never wait for a responder.
 
 mod ask;
 mod cache;
@@ -21,12 +20,12 @@ pub(super) use self::staple::Stapler;
 use super::checks::{fetch, shown};
 use super::clock::TlsClock;
 
-/// Longest response. One with its signer's certificate has about 2 KiB.
+/// Maximum response size. A response with its signer's certificate is about 2 KiB.
 const BYTES_MAX: usize = 32 * 1024;
-/// Longest wait for one.
+/// Request timeout.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Asks about one certificate. Gives the verified answer, and the response as it came.
+/// Queries one certificate's status. Returns the verified result and the raw response.
 async fn ask(
     responder: &Responder,
     serial: &[u8],

@@ -1,4 +1,4 @@
-//! OCSP responses for the server's certificates, fetched in the background. IO: network.
+//! OCSP stapling: fetches responses for server certificates in the background. IO: network.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,12 +16,12 @@ use crate::checks::{after_failure, after_success};
 use crate::clock::TlsClock;
 use broker_process::sync::lock;
 
-/// Longest time between two questions, in seconds.
+/// Maximum refresh interval.
 const REFRESH_SECONDS: u32 = 86_400;
-/// Between two looks for a question that is due.
+/// Polling interval for due requests.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// The response that is held for one certificate, and when the next is fetched. Pure.
+/// One certificate's cached response and refresh time. Pure.
 #[derive(Debug)]
 pub(super) struct State<T> {
     held: Option<(Answer, T)>,
@@ -35,19 +35,19 @@ impl<T> State<T> {
         Self { held: None, due: i64::MIN, failures: 0, failure: None }
     }
 
-    /// What is stapled now: a response that says `good`, until it runs out.
+    /// The response to staple, if it is `good` and has not expired.
     pub(super) fn stapled(&self, now: i64) -> Option<&T> {
         let (answer, stapled) = self.held.as_ref()?;
         (answer.status == Status::Good && now <= answer.end).then_some(stapled)
     }
 
-    /// Notes how a question has ended.
+    /// Records a request's result.
     pub(super) fn answer(&mut self, result: Result<(Answer, T), String>, now: i64) {
         let since = self.held.as_ref().map_or(i64::MIN, |(held, _)| held.this_update);
         self.failure = match result {
             Err(failure) => Some(failure),
             Ok((answer, _)) if answer.this_update < since => {
-                Some("the response is older than the one before: check the responder".to_owned())
+                Some("the response is older than the previous one: check the responder".to_owned())
             }
             Ok((answer, _)) if answer.status == Status::Unknown => {
                 Some("the responder does not know the certificate: check the URL".to_owned())
@@ -68,11 +68,11 @@ impl<T> State<T> {
     }
 }
 
-/// One certificate of the server.
+/// The stapling state of one server certificate.
 struct Staple {
     identity: Arc<CertifiedKey>,
     name: String,
-    /// The responder and the serial number, or why nobody can be asked.
+    /// The responder and serial number, or why no request is possible.
     question: Result<(Responder, Vec<u8>), &'static str>,
     state: Mutex<State<Arc<CertifiedKey>>>,
 }
@@ -89,17 +89,17 @@ impl std::fmt::Debug for Stapler {
     }
 }
 
-const NO_ISSUER: &str = "the certificate of its issuer is not known: put that behind it in its file, \
-                         or name it in server_issuers";
-const NO_RESPONDER: &str = "the certificate names no responder: set the URL of one";
+const NO_ISSUER: &str = "the issuer certificate is missing: append it to the certificate file, or \
+    add it to server_issuers";
+const NO_RESPONDER: &str = "the certificate specifies no responder: set a responder URL";
 
 impl Stapler {
     pub(crate) fn new(settings: &OcspStapling) -> Self {
         Self { settings: settings.clone(), staples: ArcSwap::default() }
     }
 
-    /// Takes the certificates that are served from now on. Those that stay keep their staples. `known`:
-    /// where an issuer is looked for that a chain lacks.
+    /// Sets the served certificates; unchanged ones keep their staples. `known` supplies issuers
+    /// that are missing from a chain.
     pub(crate) fn serve(
         &self,
         identities: &[Arc<CertifiedKey>],
@@ -118,7 +118,7 @@ impl Stapler {
             }))
         });
         let mut staples: Vec<_> = staples.collect();
-        // A certificate without a responder is a fault only if all are.
+        // A missing responder is an error only if no certificate has one.
         let has_none = |staple: &Arc<Staple>| staple.question == Err(NO_RESPONDER);
         if !staples.iter().all(has_none) {
             staples.retain(|staple| !has_none(staple));
@@ -131,7 +131,7 @@ impl Stapler {
         leaf: &CertificateDer<'_>,
         others: impl Iterator<Item = &'a CertificateDer<'static>>,
     ) -> Result<(Responder, Vec<u8>), &'static str> {
-        let facts = Facts::of(leaf).ok_or("the certificate can't be read")?;
+        let facts = Facts::of(leaf).ok_or("cannot parse the certificate")?;
         let mut others = others.filter_map(Facts::of);
         let issuer = others.find(|one| one.subject == facts.issuer && is_signed_by(leaf, &one.key));
         let OcspStapling { url, url_from_certificate } = &self.settings;
@@ -141,7 +141,7 @@ impl Stapler {
         issuer.map(|_| (responder, facts.serial)).ok_or(NO_ISSUER)
     }
 
-    /// The same certificate and key with their staple, if there is a current one.
+    /// Attaches the current staple, if any, to the certificate.
     pub(crate) fn staple(&self, identity: Arc<CertifiedKey>, now: i64) -> Arc<CertifiedKey> {
         let staples = self.staples.load();
         let staple = staples.iter().find(|staple| staple.identity.cert == identity.cert);
@@ -156,7 +156,7 @@ impl Stapler {
             let failure = failure.or_else(|| state.failure.clone());
             let held = state.held.as_ref().map(|(answer, _)| *answer);
             let is_stapled = state.stapled(now).is_some();
-            let stale = "no OCSP response is stapled: clients that demand one refuse the broker";
+            let stale = "no OCSP response is stapled: clients that require one cannot connect";
             RevocationCheck {
                 check: "staple".to_owned(),
                 origin: staple.name.clone(),
@@ -170,7 +170,7 @@ impl Stapler {
         self.staples.load().iter().map(report).collect()
     }
 
-    /// Refreshes the staples for as long as it is polled.
+    /// Refreshes the staples until cancelled.
     pub(crate) async fn run(&self, clock: &dyn TlsClock) {
         loop {
             let staples = self.staples.load_full();

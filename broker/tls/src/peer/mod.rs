@@ -1,4 +1,4 @@
-//! Mutual TLS between brokers: the configurations of both directions. Pure.
+//! Client and server configurations for mutual TLS between brokers. Pure.
 
 mod verifier;
 
@@ -13,16 +13,16 @@ use rustls::{ClientConfig, ServerConfig};
 use verifier::PeerVerifier;
 pub use verifier::{CertificateNames, alert_received, certificate_names, refused_certificate};
 
-/// What follows the cluster's identity in the name that every peer certificate carries.
+/// Appended to the cluster ID to form the DNS name in peer certificates.
 const PEER_SUFFIX: &str = ".peer.dunlin";
 
-/// The DNS name in every peer certificate of a cluster: its identity in lower case.
+/// The DNS name in a cluster's peer certificates, based on the lower-case cluster ID.
 #[must_use]
 pub fn peer_server_name(cluster_id: &str) -> String {
     format!("{}{PEER_SUFFIX}", cluster_id.to_ascii_lowercase())
 }
 
-/// TLS of the peer links: what this node shows and whom it trusts, in both directions.
+/// The TLS configurations for outbound and inbound peer links.
 #[derive(Clone)]
 pub struct PeerTls {
     /// For links that this node dials.
@@ -37,25 +37,25 @@ impl fmt::Debug for PeerTls {
     }
 }
 
-/// Certificates, key and trust anchors make no TLS configuration.
+/// An error building the peer TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerTlsError {
-    /// Certificate and key don't belong together, or the provider can't use them.
+    /// The certificate and key do not match, or the crypto provider does not support them.
     #[error("the peer certificate and its key can't be used together: {0}")]
     Pair(#[from] PairFault),
-    /// The trust anchors make no verifier.
-    #[error("a trust anchor of peers {0}")]
+    /// No verifier can be built from the trust anchors.
+    #[error("a peer trust anchor {0}")]
     Anchors(#[from] Fault),
 }
 
 impl PeerTls {
     /// Builds both configurations.
     ///
-    /// `chain` is this broker's peer certificate with its intermediates, `key` its key, `anchors`
-    /// what peers' certificates must lead to (the peer intermediate alone).
+    /// `chain` is this broker's peer certificate with its intermediates, and `key` its private key.
+    /// Peer certificates must chain to `anchors` (only the peer intermediate CA).
     ///
     /// # Errors
-    /// `Pair` when key and certificate don't belong together, `Anchors` when one can't be read.
+    /// `Pair` if the key and certificate do not match; `Anchors` if an anchor cannot be parsed.
     pub fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
@@ -75,7 +75,7 @@ impl PeerTls {
             .expect(TLS13)
             .with_client_cert_verifier(peers)
             .with_cert_resolver(shown);
-        // Links are few and long: tickets would only be bytes.
+        // Peer links are few and long-lived, so tickets have no benefit.
         server.send_tls13_tickets = 0;
         Ok(Self { client: Arc::new(client), server: Arc::new(server) })
     }

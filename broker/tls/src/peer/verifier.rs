@@ -1,4 +1,4 @@
-//! Verifies peer certificates, and turns them away by name.
+//! Verifies peer certificates, and reports the names in rejected ones.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use super::PEER_SUFFIX;
 pub struct CertificateNames {
     /// The subject's common name.
     pub common_name: Option<String>,
-    /// Cluster identities (in lower case) that it carries a peer name of.
+    /// The lower-case cluster IDs from its peer DNS names.
     pub cluster_ids: Vec<String>,
 }
 
-/// Reads the names out of a certificate, trusted or not.
+/// Extracts the names from a certificate without verifying it.
 pub fn certificate_names(certificate: &CertificateDer<'_>) -> CertificateNames {
     let names = dns_names(certificate);
     let cluster_ids = names.iter().filter_map(|name| name.strip_suffix(PEER_SUFFIX));
@@ -32,7 +32,7 @@ pub fn certificate_names(certificate: &CertificateDer<'_>) -> CertificateNames {
     }
 }
 
-/// A certificate that was turned away, by name; travels inside the rustls error.
+/// Identifies a rejected certificate. Carried inside the rustls error.
 #[derive(Debug)]
 pub struct RefusedCertificate {
     pub names: CertificateNames,
@@ -47,12 +47,11 @@ impl fmt::Display for RefusedCertificate {
 
 impl std::error::Error for RefusedCertificate {}
 
-/// An authority of the same name with another key makes a bad signature, one of another name an unknown
-/// issuer.
+/// A foreign CA yields a bad signature if it has the same name, otherwise an unknown issuer.
 fn name_refusal(certificate: &CertificateDer<'_>, fault: &Fault) -> rustls::Error {
     let reason = match fault {
         Fault::BadSignature | Fault::UnknownIssuer => {
-            "it is not signed by this cluster's peer authority: give the broker a certificate that is"
+            "it is not signed by this cluster's peer CA: issue the broker's certificate from that CA"
                 .to_owned()
         }
         other => format!("it {other}"),
@@ -61,8 +60,8 @@ fn name_refusal(certificate: &CertificateDer<'_>, fault: &Fault) -> rustls::Erro
     rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(refused))))
 }
 
-/// The alert by which the other side ended a TLS handshake, where one came: its reason lies with what
-/// this side showed.
+/// The alert with which the peer aborted a handshake, if any. It concerns this broker's
+/// certificate.
 pub fn alert_received(error: &std::io::Error) -> Option<AlertDescription> {
     match error.get_ref()?.downcast_ref::<rustls::Error>()? {
         rustls::Error::AlertReceived(alert) => Some(*alert),
@@ -70,7 +69,7 @@ pub fn alert_received(error: &std::io::Error) -> Option<AlertDescription> {
     }
 }
 
-/// The refusal inside an error of a TLS handshake, where a certificate is the reason.
+/// Extracts the rejected certificate from a handshake error, if that was the cause.
 pub fn refused_certificate(error: &std::io::Error) -> Option<&RefusedCertificate> {
     match error.get_ref()?.downcast_ref::<rustls::Error>()? {
         rustls::Error::InvalidCertificate(CertificateError::Other(OtherError(inner))) => {

@@ -1,4 +1,4 @@
-//! Tells the log whose handshake failed, why, and what to do. IO: the log.
+//! Logs failed client handshakes with their cause and remedy. IO: logging.
 
 mod reason;
 
@@ -13,36 +13,36 @@ use rustls::pki_types::CertificateDer;
 use self::reason::reason;
 use broker_process::telemetry::LineLimit;
 
-/// The lines of this process.
-static LIMIT: LineLimit = LineLimit::new("more handshakes of clients failed");
+/// The process-wide log rate limit.
+static LIMIT: LineLimit = LineLimit::new("more client handshakes failed");
 
 thread_local! {
-    /// The certificate that this thread refused last. An error of rustls either has room for it or becomes
-    /// the right alert; a handshake's last step and the report of it are one poll of one task.
+    /// The certificate that this thread last rejected. A rustls error that carried it would send
+    /// the wrong alert. The handshake fails and is reported within one poll of the same task.
     static REFUSED: RefCell<Option<CertificateDer<'static>>> = const { RefCell::new(None) };
 }
 
-/// Keeps whose certificate is being refused, until [`tell`] asks.
+/// Stores a rejected certificate for [`tell`].
 pub(super) fn remember(certificate: &CertificateDer<'_>) {
     REFUSED.set(Some(certificate.clone().into_owned()));
 }
 
-/// Who connected has said nothing before it went: a health check, a port scan.
+/// The client disconnected without sending data, as health checks and port scans do.
 #[derive(Debug, thiserror::Error)]
-#[error("nothing came")]
+#[error("no data received")]
 pub struct NothingCame;
 
-/// A client's handshake that has failed.
+/// A failed client handshake.
 #[derive(Debug)]
 pub struct FailedHandshake {
-    /// Why, and what to do.
+    /// The cause and remedy.
     pub reason: String,
-    /// The common name in the client's certificate, if that was refused. Nothing has proved it.
+    /// The unverified common name of the client certificate, if that was rejected.
     pub name: Option<Arc<str>>,
 }
 
-/// Logs why a client's handshake with a listener failed; of many a few a second, and how many more.
-/// Returns `None` if the client has said nothing.
+/// Logs why a client handshake failed, subject to a rate limit. Returns `None` if the client sent
+/// no data.
 pub fn tell(
     listener: &str,
     address: Option<SocketAddr>,
@@ -51,7 +51,7 @@ pub fn tell(
     let refused = REFUSED.take();
     let said_nothing = error.get_ref().is_some_and(|inner| inner.is::<NothingCame>());
     if said_nothing {
-        tracing::debug!(?address, listener, "a client left before it said anything");
+        tracing::debug!(?address, listener, "a client disconnected without sending data");
         return None;
     }
     let certificate = refused.as_ref().filter(|_| reason::is_about_certificate(error));

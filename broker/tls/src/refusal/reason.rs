@@ -1,4 +1,4 @@
-//! Why a handshake failed, and what to do. Pure.
+//! Translates handshake errors into messages with a cause and remedy. Pure.
 
 use std::io;
 
@@ -8,12 +8,12 @@ use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, CertificateError, Error};
 use tokio_tungstenite::tungstenite;
 
-/// Whether a client's certificate was refused, or what it signed to prove that it has the key.
+/// Whether the client certificate or its proof of key possession was rejected.
 pub(super) fn is_about_certificate(error: &io::Error) -> bool {
     matches!(tls_error(error), Some(Error::InvalidCertificate(_)))
 }
 
-/// Why a handshake failed; `certificate`: whose was refused.
+/// Explains a handshake failure. `certificate` is the rejected certificate, if any.
 pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'static>>) -> String {
     let for_listeners = tls_error(error).and_then(|error| of_tls(error, certificate));
     if let Some(words) = for_listeners.or_else(|| in_words(error)) {
@@ -28,8 +28,8 @@ pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'sta
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::BrokenPipe => {
-            "the client ended the connection in the middle of it, as some do that don't trust the \
-             broker's certificate"
+            "the client closed the connection during the handshake, possibly because it does not \
+             trust the broker's certificate"
                 .to_owned()
         }
         _ => error.to_string(),
@@ -43,21 +43,21 @@ fn of_websocket(error: &tungstenite::Error) -> String {
     };
     match body {
         Some(body) => String::from_utf8_lossy(body).trim_end().to_owned(),
-        None => format!("it is no opening of a WebSocket: {error}"),
+        None => format!("invalid WebSocket handshake: {error}"),
     }
 }
 
-/// `None`: a listener has no better words than any other user of TLS.
+/// Returns `None` if there is no listener-specific explanation.
 fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> Option<String> {
     Some(match error {
         Error::InvalidCertificate(error) => of_certificate(error, &Facts::of(certificate?)?),
         Error::NoCertificatesPresented => format!(
-            "the client shows no certificate that can be used, and this listener requires one: give it a \
-             certificate and its key ({USABLE})"
+            "the client presented no usable certificate, and this listener requires one: configure \
+             a client certificate and key ({USABLE})"
         ),
         Error::AlertReceived(alert) => of_alert(*alert),
         Error::InvalidMessage(_) => {
-            "what came is no TLS: turn TLS on in the client, or send it to a listener without"
+            "the client did not use TLS: enable TLS in the client, or use a plaintext listener"
                 .to_owned()
         }
         _ => return None,
@@ -69,71 +69,72 @@ fn of_certificate(error: &CertificateError, facts: &Facts) -> String {
     let issuer = format!("\"{}\"", printable_der(&facts.issuer));
     if let Some(key) = facts.unverifiable_key() {
         return format!(
-            "the key of the client's certificate is {key}, which is not taken: {USABLE}"
+            "the key of the client's certificate is {key}, which is not supported: {USABLE}"
         );
     }
     match error {
         E::Expired => {
             format!(
-                "the client's certificate, or one above it, is out of date (its own ends {}): renew it",
+                "the client's certificate (valid until {}) or one of its issuers has expired: renew it",
                 date(facts.not_after)
             )
         }
         E::NotValidYet => format!(
-            "the client's certificate is valid from {} on: look at the clocks of the broker and of who \
-             issued it",
+            "the client's certificate is not valid until {}: check the clocks of the broker and \
+             the issuer",
             date(facts.not_before)
         ),
         E::Revoked => {
-            "the client's certificate is revoked: if that is wrong, renew the revocation list, else \
-             give the client another certificate"
+            "the client's certificate is revoked: issue a new certificate, or update the CRL if \
+             the revocation is a mistake"
                 .to_owned()
         }
         E::UnknownRevocationStatus => format!(
-            "there is no revocation list of {issuer}, which issued the client's certificate: add it to crlfile \
+            "there is no CRL of {issuer}, which issued the client's certificate: add it to crlfile \
              (client_crl)"
         ),
-        E::ExpiredRevocationList => format!(
-            "the revocation list of {issuer} is out of date: renew crlfile (client_crl)"
-        ),
+        E::ExpiredRevocationList => {
+            format!("the CRL of {issuer} has expired: update crlfile (client_crl)")
+        }
         E::InvalidPurpose => {
-            "the client's certificate is not for clients: issue one whose key usage has \
-             digitalSignature and whose extended key usage has clientAuth, or that has neither"
+            "the client's certificate is not valid for clients: issue one whose key usage has \
+             digitalSignature and whose extended key usage has clientAuth, or omit both extensions"
                 .to_owned()
         }
         E::UnknownIssuer if facts.is_self_issued() => {
-            "the client's certificate is self-signed and not listed here: issue it by an authority \
-             that the listener trusts, or add it to cafile (client_ca)"
+            "the client's certificate is self-signed and not trusted: issue it from a CA that the \
+             listener trusts, or add it to cafile (client_ca)"
                 .to_owned()
         }
         E::UnknownIssuer => format!(
-            "this listener does not trust {issuer}, which issued the client's certificate: add that to cafile \
-             (client_ca), or have the client send the certificates between"
+            "this listener does not trust {issuer}, which issued the client's certificate: add \
+             that CA to cafile (client_ca), or have the client send its intermediate certificates"
         ),
         E::BadSignature => format!(
-            "the client's certificate is not signed by the {issuer} that this listener trusts, but by another \
-             of this name, or the client has another key: issue it anew"
+            "the client's certificate is not signed by the {issuer} that this listener trusts but \
+             by another CA of that name, or the client's key does not match: reissue it"
         ),
         other => format!("the client's certificate {}", Fault::from(other)),
     }
 }
 
-/// The client's words on what the broker has shown.
+/// Explains an alert sent by the client.
 fn of_alert(alert: AlertDescription) -> String {
     use AlertDescription as A;
     match alert {
         A::UnknownCA => {
-            "the client does not trust who issued the broker's certificate: give it that authority's \
-             certificate, or complete the chain in certfile (server_certificate)"
+            "the client does not trust the issuer of the broker's certificate: add that CA to the \
+             client's trust store, or complete the chain in certfile (server_certificate)"
                 .to_owned()
         }
         A::CertificateExpired => {
-            "the client finds the broker's certificate out of date: renew it, or set the client's clock"
+            "the client reports that the broker's certificate has expired: renew it, or correct \
+             the client's clock"
                 .to_owned()
         }
         A::BadCertificate | A::CertificateUnknown | A::UnsupportedCertificate => {
-            "the client refuses the broker's certificate: is the name that the client connects to in \
-             it, and does the client trust who issued it?"
+            "the client rejected the broker's certificate: check that it covers the hostname that \
+             the client uses, and that the client trusts its issuer"
                 .to_owned()
         }
         A::RecordOverflow => {
@@ -141,6 +142,6 @@ fn of_alert(alert: AlertDescription) -> String {
              shorten the broker's certificate chain"
                 .to_owned()
         }
-        other => format!("the client ended it with the alert {}", alert_in_words(other)),
+        other => format!("the client aborted with the alert {}", alert_in_words(other)),
     }
 }

@@ -1,4 +1,4 @@
-//! The revoked certificates at one moment. Pure.
+//! A snapshot of the revoked certificates. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,30 +26,30 @@ impl RevokedSet {
     }
 }
 
-/// What all sources list.
+/// The revocations from all sources.
 #[derive(Debug, Clone, Default)]
 pub struct Listed {
     pub(super) version: u64,
-    /// The cluster's own list by the number of the shard, each part behind its mark.
+    /// The cluster's revocation list by shard number, with each shard's version mark.
     shards: BTreeMap<usize, (u64, RevokedSet)>,
     /// The other lists, by name.
     sources: BTreeMap<String, RevokedSet>,
 }
 
 impl Listed {
-    /// Rises with each change.
+    /// Increases with each change.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
     }
 
-    /// Whether nothing is listed.
+    /// Whether there are no revocations.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.shards.is_empty() && self.sources.is_empty()
     }
 
-    /// Whether a source lists this certificate.
+    /// Whether any source revokes this certificate.
     #[must_use]
     pub fn contains(&self, id: CertificateId) -> bool {
         let own = [id.shard(), SHARD_COUNT].map(|number| self.shards.get(&number));
@@ -57,14 +57,14 @@ impl Listed {
         own.chain(self.sources.values()).any(|set| set.covers(id))
     }
 
-    /// Whether this key is revoked, so that it gets no certificate.
+    /// Whether this key is revoked, and so must not be issued a certificate.
     #[must_use]
     pub fn has_key(&self, key: KeyId) -> bool {
         self.contains(key.entry(Reason::Unspecified).id())
     }
 
-    /// Whether a source lists any certificate of a client's chain. A root that the client sends along
-    /// doesn't count: many have the serial number 1, as the first certificate that they issue has.
+    /// Whether any certificate in a client's chain is revoked. A client-sent root is ignored: many
+    /// roots share serial number 1 with the first certificate that they issue.
     #[must_use]
     pub fn refuses(&self, chain: &[CertificateDer<'_>]) -> bool {
         !self.is_empty()
@@ -75,12 +75,12 @@ impl Listed {
             })
     }
 
-    /// The mark of the cluster's own list, by which a reader sees that its copy is stale.
+    /// The version mark of the cluster's list, for detecting stale copies.
     pub fn mark(&self) -> u64 {
         self.shards.values().fold(0, |all, (mark, _)| all ^ mark)
     }
 
-    /// The certificates on the cluster's own list.
+    /// The number of certificates on the cluster's list.
     pub fn own_entries(&self) -> usize {
         self.shards.values().flat_map(|(_, set)| set.0.iter()).filter(|id| !id.is_key()).count()
     }
@@ -93,7 +93,7 @@ impl Listed {
         };
     }
 
-    /// Returns whether that is a change.
+    /// Returns whether the set changed.
     pub(super) fn set_source(&mut self, source: &str, set: RevokedSet) -> bool {
         match set.0.is_empty() {
             true => self.sources.remove(source).is_some(),

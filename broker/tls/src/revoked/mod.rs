@@ -1,7 +1,8 @@
-//! The revoked client certificates of this process, from the cluster's records and from other lists.
+//! The registry of revoked client certificates, from cluster records, CRLs and OCSP.
 //!
-//! A worker checks a connection as it takes it in, and all its connections again whenever the
-//! [version](Listed::version) rises. Both happen on its own thread, so no connection slips between them.
+//! A worker checks each new connection, and rechecks all connections whenever the
+//! [version](Listed::version) increases. Both checks run on the worker's thread, so they cannot
+//! race.
 
 mod listed;
 
@@ -18,18 +19,18 @@ pub use listed::{Listed, RevokedSet};
 
 use broker_process::sync::lock;
 
-/// The registry. [`TlsStore::revoked`](super::TlsStore::revoked) gives it.
+/// The registry, available from [`TlsStore::revoked`](super::TlsStore::revoked).
 #[derive(Debug, Default)]
 pub struct Revoked {
     listed: ArcSwap<Listed>,
-    /// The serial and the records of the last policy. Its lock orders all writers.
+    /// The serial and records of the last policy. The lock serialises all writers.
     followed: Mutex<(u64, Catalogue)>,
     changed: watch::Sender<()>,
 }
 
 impl Revoked {
-    /// Replaces all that one source lists; an empty set removes the source. The workers then close the
-    /// connections of its certificates with 0x98.
+    /// Replaces one source's revocations; an empty set removes the source. Workers then close the
+    /// affected connections with 0x98.
     pub fn replace(&self, source: &str, set: RevokedSet) {
         let _writer = lock(&self.followed);
         let mut next = Listed::clone(&self.listed.load());
@@ -38,13 +39,13 @@ impl Revoked {
         }
     }
 
-    /// What is listed now. Don't hold it across an await.
+    /// The current snapshot. Do not hold it across an await.
     #[must_use]
     pub fn listed(&self) -> Guard<Arc<Listed>> {
         self.listed.load()
     }
 
-    /// Takes over the list in the records. Each worker calls this; the first one does the work.
+    /// Applies the policy's revocation records. Every worker calls this; the first does the work.
     pub fn follow(&self, policy: &Policy) {
         let mut followed = lock(&self.followed);
         if policy.serial() < followed.0 {
@@ -66,7 +67,7 @@ impl Revoked {
         self.store(next);
     }
 
-    /// Wakes its reader at each change.
+    /// Subscribes to changes.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }

@@ -1,8 +1,8 @@
-//! Session tickets: a client resumes at any broker of its cluster, and after a restart.
+//! TLS session tickets that are valid on every broker of a cluster and across restarts.
 //!
-//! A ticket saves the server's signature, the client's, and the bytes of both chains. It does not save
-//! the verification of the client's chain: that is done again, by the rules of the moment. A ticket
-//! that fails is ignored, so the client goes on with a full handshake and can show a newer certificate.
+//! Resumption avoids both signatures and the transfer of both chains. The client's chain is still
+//! reverified against the current trust settings. An invalid ticket is ignored, so the client falls
+//! back to a full handshake and can present a newer certificate.
 
 mod seal;
 mod session;
@@ -23,23 +23,23 @@ use self::session::Session;
 use super::error::TlsError;
 use super::surroundings::Surroundings;
 
-/// The first byte of a ticket that only this process can open.
+/// The first byte of a ticket that only this process can decrypt.
 const LOCAL: u8 = 0;
 
 /// How long tickets outlive the server's key, in seconds.
 const REPLACED_KEY_LIFETIME: i64 = 24 * 3_600;
 
-/// The keys of the tickets of one set of files.
+/// The ticket keys for one set of TLS files.
 pub(super) struct TicketKeys {
     shares: ArcSwap<Shares>,
-    /// A random key in memory, which changes itself every six hours.
+    /// A random in-memory key, rotated every six hours.
     local: Arc<dyn ProducesTickets>,
     surroundings: Surroundings,
 }
 
 struct Shares {
     current: KeyShare,
-    /// Of the server's key before, with the Unix second until which it opens tickets.
+    /// The previous server key's share, and its expiry in Unix seconds.
     replaced: Option<(KeyShare, i64)>,
 }
 
@@ -51,7 +51,7 @@ impl TicketKeys {
         Ok(Self { shares, local, surroundings })
     }
 
-    /// Seals with the share of this key from now on.
+    /// Encrypts new tickets with this key share.
     pub(super) fn follow(&self, current: &KeyShare) {
         let before = self.shares.load().current.clone();
         if before != *current {
@@ -85,8 +85,8 @@ impl TicketKeys {
     }
 }
 
-/// The kind of server that a ticket is for. No other kind takes it: a client that was never asked for
-/// its certificate must not resume where it would be. The numbers are in tickets.
+/// The only kind of server that accepts a ticket: a session without a certificate request must not
+/// resume on a server that makes one. The discriminants are stored in tickets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
     AsksNobody = 0,
@@ -95,11 +95,11 @@ pub(super) enum Audience {
     Admin = 3,
 }
 
-/// Issues and takes the tickets of one configuration.
+/// Issues and validates the tickets of one configuration.
 pub(super) struct Ticketer {
     pub(super) keys: Arc<TicketKeys>,
     pub(super) audience: Audience,
-    /// That of full handshakes.
+    /// The verifier used for full handshakes.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
 }
 
@@ -110,7 +110,7 @@ impl fmt::Debug for Ticketer {
 }
 
 impl Ticketer {
-    /// Whether a full handshake would take the session's certificate, or its lack of one, now.
+    /// Whether a full handshake would now accept the session's certificate, or its absence.
     fn admits(&self, session: &Session<'_>) -> bool {
         let Some(verifier) = &self.verifier else { return session.chain.is_empty() };
         let Some((leaf, sent)) = session.chain.split_first() else {
@@ -132,8 +132,8 @@ impl ProducesTickets for Ticketer {
     }
 
     fn encrypt(&self, session: &[u8]) -> Option<Vec<u8>> {
-        // A ticket of TLS 1.2 opens its whole recorded session. A broker that stands alone has its data
-        // and its key on one disk, often for years, so the key of such tickets stays in memory.
+        // A TLS 1.2 ticket can decrypt its whole recorded session. A stand-alone broker keeps its
+        // data and key on one disk, often for years, so such tickets use the in-memory key.
         let is_tls13 = Session::read(session)?.version == ProtocolVersion::TLSv1_3;
         let may_share = is_tls13 || !self.keys.surroundings.is_alone;
         let plain = Zeroizing::new([&[self.audience as u8][..], session].concat());

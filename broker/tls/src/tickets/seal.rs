@@ -1,9 +1,9 @@
-//! Tickets that every broker of a cluster can open. Pure: time and salt are passed in.
+//! Encryption of cluster-wide session tickets. Pure: time and salt are parameters.
 //!
-//! A ticket is [`SHARED`], the hour of its issue, a salt, and the session under AES-256-GCM. The key of
-//! an hour follows from the cluster's secret and the server's private key together. The first is in
-//! every data folder and never changes; the second is not replicated, and changes at each renewal. So a
-//! copy of the data opens no ticket, and the tickets of a discarded key stay shut.
+//! A ticket consists of [`SHARED`], the hour of issue, a salt, and the session under AES-256-GCM.
+//! Hourly keys derive from both the cluster secret, which is in every data directory and never
+//! changes, and the server's private key, which is not replicated and changes on renewal. A copy of
+//! the data thus decrypts no ticket, and tickets of a discarded key cannot be decrypted.
 
 use broker_core::cluster_state::ClusterSecret;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -12,17 +12,17 @@ use ring::hmac;
 use rustls::pki_types::PrivateKeyDer;
 use zeroize::Zeroizing;
 
-/// The first byte of such a ticket.
+/// The first byte of a cluster-wide ticket.
 pub(super) const SHARED: u8 = 1;
 
 /// Random bytes that give each ticket a key of its own.
 pub(super) const SALT_BYTES: usize = 16;
 
-/// How long a ticket is taken, in seconds. A device gets one when it connects, and may need it days
-/// later. Source: RFC 8446 section 4.6.1, which allows no more.
+/// Ticket lifetime in seconds; a device may reconnect days later. Source: RFC 8446 section 4.6.1,
+/// which sets this maximum.
 pub(super) const LIFETIME: u32 = 7 * 24 * 3_600;
 
-/// Seconds that one key seals for.
+/// Key rotation period, in seconds.
 const PERIOD: i64 = 3_600;
 
 /// How many periods the clock of the broker that issued a ticket may be ahead.
@@ -33,7 +33,7 @@ const LABEL: &[u8] = b"dunlin session ticket 1";
 
 const HEADER_BYTES: usize = 1 + size_of::<i64>() + SALT_BYTES;
 
-/// What a server's private key adds to the keys of tickets. The private key can't be found from it.
+/// Ticket key material, derived one-way from the server's private key.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct KeyShare(Zeroizing<Vec<u8>>);
 
@@ -44,7 +44,7 @@ impl KeyShare {
     }
 }
 
-/// The key of the one ticket with this header; so the nonce may be constant.
+/// Derives a key unique to this ticket header, so the nonce can be constant.
 fn key(secret: &ClusterSecret, share: &KeyShare, header: &[u8]) -> Option<(LessSafeKey, Nonce)> {
     let root = Salt::new(HKDF_SHA256, secret.as_bytes()).extract(&share.0);
     let info = [LABEL, header];
@@ -52,7 +52,7 @@ fn key(secret: &ClusterSecret, share: &KeyShare, header: &[u8]) -> Option<(LessS
     Some((LessSafeKey::new(key), Nonce::assume_unique_for_key([0; NONCE_LEN])))
 }
 
-/// Makes a ticket at `now`, in Unix seconds. `salt` is never used twice.
+/// Encrypts a ticket at `now`, in Unix seconds. `salt` must never be reused.
 pub(super) fn seal(
     secret: &ClusterSecret,
     share: &KeyShare,
@@ -68,7 +68,7 @@ pub(super) fn seal(
     Some(ticket)
 }
 
-/// What a ticket holds; `None`: it is too old, from the future, changed, or sealed with other keys.
+/// Decrypts a ticket; `None` if it is expired, postdated, tampered with, or uses other keys.
 pub(super) fn open(
     secret: &ClusterSecret,
     share: &KeyShare,

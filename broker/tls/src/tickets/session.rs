@@ -1,18 +1,18 @@
-//! Reads the session that rustls puts into a ticket. Pure.
+//! Parses the session state that rustls stores in a ticket. Pure.
 //!
-//! rustls has no function for this, and does not promise the layout. So every byte must be accounted
-//! for. With another layout no ticket is issued, and the tests of resumption fail. Cargo.toml pins the
-//! version of rustls for this.
+//! rustls has no API for this and does not guarantee the layout, so the parser accounts for every
+//! byte. If the layout changes, no tickets are issued and the resumption tests fail. Cargo.toml
+//! pins the rustls version for this reason.
 
 use rustls::ProtocolVersion;
 use rustls::pki_types::CertificateDer;
 
 use crate::reader::Rest;
 
-/// What a ticket says of its client.
+/// The client details stored in a ticket.
 pub(super) struct Session<'a> {
     pub(super) version: ProtocolVersion,
-    /// Empty: the client showed no certificate.
+    /// Empty if the client presented no certificate.
     pub(super) chain: Vec<CertificateDer<'a>>,
 }
 

@@ -1,4 +1,4 @@
-//! A client of the admin API that waits for its answers, and never longer than it is told.
+//! A blocking admin API client with a timeout.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Changes to a cluster that runs.
+//! Changes to a running cluster: granting stream replay, and replacing a follower's disk.
 
 use std::time::Duration;
 

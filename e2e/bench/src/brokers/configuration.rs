@@ -1,4 +1,4 @@
-//! `broker.toml` of one broker of the cluster.
+//! Renders the `broker.toml` of each broker in the cluster.
 
 use test_servers::Pki;
 

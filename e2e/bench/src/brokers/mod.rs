@@ -1,5 +1,5 @@
-//! A cluster of real broker processes on this machine, for tests that break it and benchmarks that measure it: certificates,
-//! configuration, founding, one user who may do everything.
+//! A local cluster of broker processes for fault tests and benchmarks: certificates, configuration,
+//! bootstrap, and one user with all permissions.
 
 mod admin;
 mod changes;
@@ -43,7 +43,7 @@ pub const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 pub struct ClusterSettings {
     /// The program `mqtt-broker`.
     pub program: PathBuf,
-    /// An empty folder for certificates, configuration and logs.
+    /// An empty directory for certificates, configuration and logs.
     pub folder: PathBuf,
     /// One broker each.
     pub places: Vec<Place>,
@@ -103,7 +103,7 @@ impl Brokers {
         workers: u16,
         measure: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut brokers = Self::start(&ClusterSettings {
             program: program.to_owned(),
             folder: folder.path().to_owned(),
@@ -116,7 +116,10 @@ impl Brokers {
     fn prepare(settings: &ClusterSettings, tables: &str) -> Result<Self> {
         let ClusterSettings { program, folder, places, workers } = settings;
         let program = program.canonicalize().with_context(|| {
-            format!("{}: --binaries names the folder with mqtt-broker", program.display())
+            format!(
+                "{}: --binaries must be the directory that contains mqtt-broker",
+                program.display()
+            )
         })?;
         let mut names = vec!["localhost".to_owned()];
         names.extend(places.iter().map(|place| place.address.to_string()));
@@ -153,7 +156,7 @@ impl Brokers {
 
     fn found(&self) -> Result<()> {
         let Some((first, others)) = self.nodes.split_first() else { bail!("no broker") };
-        let status = until("the first broker answers", || first.admin.status(ANSWERS_WITHIN))?;
+        let status = until("the first broker responds", || first.admin.status(ANSWERS_WITHIN))?;
         let body = BootstrapRequest { cluster_id: CLUSTER_ID.to_owned(), node_id: status.node_id };
         accepted(first, path::BOOTSTRAP, &serde_json::to_string(&body)?)?;
         for other in others {
@@ -175,11 +178,11 @@ impl Brokers {
         Ok(())
     }
 
-    /// Adds rules, sinks, bridges and extensions to a new cluster, and waits until they are in force.
+    /// Adds rules, sinks, bridges and extensions to a new cluster, and waits until they are active.
     /// Returns the cluster's policy.
     ///
     /// # Errors
-    /// The cluster refuses them, or one does not start in time.
+    /// The cluster rejects them, or one does not start in time.
     pub fn integrate(&self, records: Vec<Record>) -> Result<Policy> {
         use broker_admin_api::IntegrationState::{Running, Standby};
         let is_piece =
@@ -244,7 +247,7 @@ impl Brokers {
     }
 }
 
-/// A user who may do everything, with a password. The users of sources have the same rights.
+/// A password user with all permissions. External users get the same permissions.
 fn policy(login: &Login) -> Result<Policy> {
     let password = login.password.as_deref().unwrap_or_default();
     // One round: what a password costs is not what is looked at, and this one is as good as random.
@@ -280,7 +283,7 @@ fn password() -> Result<String> {
 
 /// Makes a broker with an empty disk a voter. It may take `within` to catch up.
 fn join(leader: &Node, new: &Node, within: Duration) -> Result<()> {
-    let status = until("a broker answers", || new.admin.status(ANSWERS_WITHIN))?;
+    let status = until("a broker responds", || new.admin.status(ANSWERS_WITHIN))?;
     let (node_id, name) = (status.node_id, status.name);
     let learner = AddLearnerRequest { node_id, name, expected_membership_log_index: None };
     accepted(leader, path::LEARNERS, &serde_json::to_string(&learner)?)?;

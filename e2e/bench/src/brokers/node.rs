@@ -1,4 +1,4 @@
-//! One broker's process: where it runs, and what is done to it.
+//! One broker process: its address, files and lifecycle.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -19,7 +19,7 @@ pub struct Place {
     pub address: Ipv4Addr,
     /// The network namespace, as `ip netns` knows it; `None`: that of this process.
     pub namespace: Option<String>,
-    /// The folder for its data.
+    /// The data directory.
     pub data: PathBuf,
 }
 
@@ -79,11 +79,12 @@ impl Node {
     /// Writes a line to a running [`FLEET_PROGRAM`].
     pub(crate) fn order(&self, line: &str) -> Result<()> {
         let input = self.running().and_then(|child| child.stdin.as_ref());
-        let mut input = input.with_context(|| format!("{} takes no orders", self.name))?;
+        let mut input = input
+            .with_context(|| format!("{} does not accept commands on standard input", self.name))?;
         Ok(writeln!(input, "{line}")?)
     }
 
-    /// The folder with its data.
+    /// The data directory.
     pub(crate) fn data(&self) -> &Path {
         &self.place.data
     }

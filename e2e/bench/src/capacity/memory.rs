@@ -1,6 +1,7 @@
-//! The memory of devices, workers and queues.
+//! Measures the memory used by devices, workers and queues.
 //!
-//! Each cost is the growth from half of the load to all of it. That leaves out caches and the program's code.
+//! Each cost is the growth from half load to full load, which excludes caches and the binary's
+//! code.
 
 use std::path::Path;
 
@@ -52,7 +53,7 @@ fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
         Ok(roles.map(|at| (all[at] - half[at]) / f64::from(count / 2)))
     })?;
     eprintln!(
-        "{count} devices with {kind}: {bytes:.0?} B in the leader, their broker and the other"
+        "{count} devices with {kind}: {bytes:.0?} B on the leader, their broker and the third"
     );
     Ok(bytes)
 }

@@ -1,4 +1,5 @@
-//! The figures that `mqtt-operator plan` calculates with. `operator_core::capacity::Figures` reads them, and documents each field.
+//! `mqtt-bench capacity`: the measurements that `mqtt-operator plan` uses.
+//! `operator_core::capacity::Figures` reads them, and documents each field.
 
 mod memory;
 pub(crate) mod traffic;
@@ -17,31 +18,31 @@ use traffic::Traffic;
 /// The payload of most measurements.
 const PAYLOAD_BYTES: usize = 256;
 
-/// Measures the cost of devices, traffic and queues, and writes the figures for `mqtt-operator plan`.
+/// Measures the cost of devices, traffic and queues, as input for `mqtt-operator plan`.
 ///
-/// Traffic runs through a cluster of three on loopback. Clients speak TLS and send one message at a time, as devices do. The run
-/// takes a few minutes. Use a release build on a quiet machine.
+/// Traffic runs through three brokers on loopback. Clients use TLS and send one message at a time,
+/// as devices do. The run takes a few minutes. Use a release build on an idle machine.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench capacity --file figures.json
   mqtt-operator plan --figures figures.json --devices 50000 --rate 0.1")]
 pub struct CapacityArgs {
-    /// The folder with mqtt-broker and mqtt-broker-fleet; default: this program's own.
+    /// Directory with mqtt-broker and mqtt-broker-fleet; default: this binary's directory.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// The file to write after a successful run; default: standard output.
     #[arg(long)]
     file: Option<PathBuf>,
-    /// Half as many connections are held idle, and a twentieth as many carry traffic.
+    /// Device count. Half as many connections stay idle, and a twentieth as many carry traffic.
     #[arg(long, default_value_t = 20_000, value_parser = value_parser!(u32).range(120..))]
     devices: u32,
-    /// Clients without sockets, whose memory is measured. A thirtieth as many have queues.
+    /// In-process clients for the memory measurement. A thirtieth as many have queues.
     #[arg(long, default_value_t = 300_000, value_parser = value_parser!(u32).range(30..))]
     clients: u32,
-    /// The rates to measure, in messages a second (comma-separated).
+    /// The rates to measure, in messages per second (comma-separated).
     #[arg(long, value_delimiter = ',', default_value = "500,4000,16000", value_parser = value_parser!(u32).range(1..))]
     rates: Vec<u32>,
-    /// Seconds that each load is measured.
+    /// Duration of each measurement, in seconds.
     #[arg(long, default_value_t = 1.5)]
     seconds: f64,
 }
@@ -55,7 +56,7 @@ pub fn main(args: &CapacityArgs) -> Result<()> {
     ensure!(!length.is_zero(), "--seconds must be above 0");
     if let Some(file) = &args.file {
         let has_folder = std::path::absolute(file)?.parent().is_some_and(Path::is_dir);
-        ensure!(has_folder, "--file {}: create its folder first", file.display());
+        ensure!(has_folder, "--file {}: create its directory first", file.display());
     }
     let binaries = binaries(args.binaries.as_deref())?;
     let (program, devices) = (binaries.join("mqtt-broker"), args.devices as usize);
@@ -86,11 +87,12 @@ pub fn main(args: &CapacityArgs) -> Result<()> {
         return Ok(());
     };
     std::fs::write(file, format!("{figures:#}\n"))
-        .with_context(|| format!("write {}", file.display()))
+        .with_context(|| format!("cannot write {}", file.display()))
 }
 
 fn hardware() -> Result<String> {
-    let processors = std::fs::read_to_string("/proc/cpuinfo").context("read /proc/cpuinfo")?;
+    let processors =
+        std::fs::read_to_string("/proc/cpuinfo").context("cannot read /proc/cpuinfo")?;
     let model =
         processors.lines().find_map(|line| line.strip_prefix("model name")?.split_once(':'));
     let model = model.map_or(std::env::consts::ARCH, |(_, name)| name.trim());

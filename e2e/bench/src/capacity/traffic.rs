@@ -1,4 +1,4 @@
-//! The CPU time of traffic through a cluster of three.
+//! Measures the CPU cost of traffic through a three-broker cluster.
 
 use std::time::Duration;
 
@@ -120,17 +120,20 @@ fn run(settings: &Settings) -> Result<(f64, BrokerCost)> {
         } else {
             break;
         };
-        eprintln!("{name} is measured again: {error:#}");
+        eprintln!("repeating {name}: {error:#}");
         // Late messages of the last attempt must not reach this one.
         let topic = format!("{}/{attempt}", settings.topic);
         report = load::run(&Settings { length, topic, ..settings.clone() });
     }
     let report = report.with_context(|| name.clone())?;
-    let cost = report.broker.context("no broker runs")?;
+    let cost = report.broker.context("no broker is running")?;
     let rate = report.messages_per_second;
-    eprintln!("{name}: {rate:.0} a second, {:.3} cores of the busiest broker", cost.cores_busiest);
+    eprintln!(
+        "{name}: {rate:.0} per second, {:.3} cores on the busiest broker",
+        cost.cores_busiest
+    );
     if let Some(wanted) = settings.rate.filter(|wanted| rate < wanted * 0.9) {
-        eprintln!("  {wanted} a second was not reached: the machine is busy, or too small for it");
+        eprintln!("  did not reach {wanted} per second: the machine is busy or too small");
     }
     Ok((rate, cost))
 }

@@ -1,4 +1,5 @@
-//! The leader is killed: how long until a message for a durable session is acknowledged again, as its publisher sees it.
+//! Measures failover: the time from killing the leader until a publisher next receives an
+//! acknowledgement for a durable message.
 
 use std::time::{Duration, Instant};
 
@@ -38,7 +39,7 @@ pub(super) fn measure(brokers: &mut Brokers, kills: u32, is_tls: bool) -> Result
     runtime.block_on(subscribe(&targets[0]))?;
     let mut millis = Vec::new();
     for kill in 0..kills {
-        let leader = brokers.leader(LEADS_WITHIN).context("no broker leads")?;
+        let leader = brokers.leader(LEADS_WITHIN).context("no Raft leader")?;
         // The publisher's own broker lives on.
         let places = [(leader + 1) % count, (leader + 2) % count];
         let mut publisher =
@@ -65,7 +66,7 @@ async fn subscribe(target: &Target) -> Result<()> {
     request::subscribe(version, PacketId::MIN, &[TOPIC], QoS::AtLeastOnce, connection.output())?;
     let codes = connection.receive().await?.suback()?;
     if codes.iter().ne([ReasonCode::GrantedQoS1]) {
-        bail!("SUBSCRIBE is answered by {codes:?}");
+        bail!("unexpected SUBACK codes {codes:?}");
     }
     Ok(())
 }
@@ -116,6 +117,6 @@ impl Publisher<'_> {
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
-        bail!("no attempt is left")
+        bail!("all attempts failed")
     }
 }

@@ -1,5 +1,5 @@
-//! The figures of a cluster: brokers started here, on loopback, with mutual TLS between them; what durable messages, forwarding,
-//! the loss of the leader, a second worker and devices that come back cost.
+//! `mqtt-bench cluster`: measures durable messages, forwarding, leader failover, a second worker
+//! and reconnecting devices. The brokers run on loopback, with mutual TLS between them.
 
 mod failover;
 mod returning;
@@ -23,37 +23,39 @@ use row::{Case, Failover, Measured};
 /// How long the leader is asked for.
 const LEADS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Starts a cluster of three brokers and measures it: CPU time is summed over the brokers' processes, without the generator.
+/// Benchmarks a three-broker cluster. CPU time is the sum over the broker processes, and excludes
+/// the load generator.
 ///
-/// Peers speak TLS; clients speak it with --tls. The brokers listen on loopback only and end with the run.
+/// Peer links use TLS; clients use it with --tls. The brokers listen on loopback only and stop when
+/// the run ends.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench cluster --only durable,failover
   mqtt-bench cluster --only workers --seconds 5 --rounds 5
   mqtt-bench cluster -o json > cluster.json")]
 pub struct ClusterArgs {
-    /// The folder with mqtt-broker; default: where this program is.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Only these parts (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Rounds of each load; the median counts.
+    /// Rounds per workload; the median is reported.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Seconds that are measured in each round.
+    /// Duration of each round, in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// How often the leader is killed.
+    /// Number of times to kill the leader.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     kills: u32,
-    /// Devices that come back to their sessions.
+    /// Number of devices that resume their sessions.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     devices: u32,
-    /// Clients speak TLS too.
+    /// Use TLS for client connections too.
     #[arg(long)]
     tls: bool,
-    /// A bar of the design that is missed is an error.
+    /// Fail if a performance target is missed.
     #[arg(long)]
     strict: bool,
     /// text prints Markdown tables, json one object at the end.
@@ -64,15 +66,15 @@ pub struct ClusterArgs {
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
-    /// QoS 1 to durable sessions: acknowledged when a majority has it on disk.
+    /// QoS 1 to durable sessions, acknowledged once a quorum has written it to disk.
     Durable,
-    /// From one broker to another, beside the same on one broker.
+    /// Forwarding between brokers, compared with delivery on one broker.
     Forward,
-    /// The leader is killed: how long until a durable message is acknowledged again.
+    /// Time from killing the leader until a durable message is acknowledged again.
     Failover,
     /// One broker with one worker and with two.
     Workers,
-    /// Devices come back to their sessions, each time at another broker.
+    /// Devices resume their sessions, each time on a different broker.
     Returning,
 }
 
@@ -116,9 +118,9 @@ pub fn main(args: &ClusterArgs) -> Result<()> {
     }
     let missed = bench.results.missed();
     if !missed.is_empty() {
-        eprintln!("bars that are missed: {}", missed.join("; "));
+        eprintln!("missed targets: {}", missed.join("; "));
     }
-    ensure!(missed.is_empty() || !args.strict, "of the bars, {} are missed", missed.len());
+    ensure!(missed.is_empty() || !args.strict, "{} targets were missed", missed.len());
     Ok(())
 }
 
@@ -205,7 +207,7 @@ impl Bench<'_> {
             (0..count).map(|n| target((first + n * step) % count)).collect::<Result<Vec<_>>>()
         };
         // The leader has more to do than the others: what is compared begins at the same broker.
-        let leader = brokers.leader(LEADS_WITHIN).context("no broker leads")?;
+        let leader = brokers.leader(LEADS_WITHIN).context("no Raft leader")?;
         let (publishers, subscribers) = match case.route {
             row::Route::All => (targets(0, 1)?, targets(1, 1)?),
             row::Route::Local => (vec![target(leader)?], vec![target(leader)?]),

@@ -1,4 +1,4 @@
-//! Devices that come back to sessions which every broker has a copy of, each time to another broker.
+//! Measures devices that resume their replicated sessions, each time on a different broker.
 
 use anyhow::Result;
 use serde::Serialize;
@@ -37,8 +37,7 @@ pub(super) fn measure(brokers: &Brokers, args: &ClusterArgs) -> Result<Returning
 }
 
 /// The heading.
-pub(super) const HEAD: &str = "\
-| devices that come back, each to another of three brokers | CPU-us each, all brokers | bar | devices/s | bar | generator CPU-us |
+pub(super) const HEAD: &str = "| devices reconnecting to another of three brokers | CPU-us each, all brokers | target | devices/s | target | generator CPU-us |
 |---|---:|---:|---:|---:|---:|";
 
 impl Returning {
@@ -62,9 +61,10 @@ impl Returning {
     pub(super) fn missed(&self) -> Vec<String> {
         let (micros, rate) = (self.micros(), self.report.devices_per_second);
         let cost = (micros > self.cpu_micros_bar)
-            .then(|| format!("returning: {micros:.0} CPU-us, bar {}", self.cpu_micros_bar));
-        let rate = (rate < self.devices_per_second_bar)
-            .then(|| format!("returning: {rate:.0} a second, bar {}", self.devices_per_second_bar));
+            .then(|| format!("returning: {micros:.0} CPU-us, target {}", self.cpu_micros_bar));
+        let rate = (rate < self.devices_per_second_bar).then(|| {
+            format!("returning: {rate:.0} per second, target {}", self.devices_per_second_bar)
+        });
         cost.into_iter().chain(rate).collect()
     }
 
@@ -91,7 +91,7 @@ mod tests {
         let missed = returning.missed();
         assert_eq!(
             missed,
-            ["returning: 210 CPU-us, bar 100", "returning: 900 a second, bar 10000"]
+            ["returning: 210 CPU-us, target 100", "returning: 900 per second, target 10000"]
         );
     }
 }

@@ -1,4 +1,4 @@
-//! What is measured of a cluster, its bars, and the tables. Pure.
+//! The cluster benchmark's cases, performance targets and result tables. Pure.
 
 use std::fmt::Write as _;
 
@@ -71,7 +71,7 @@ pub(super) fn durable() -> Vec<Case> {
     let slower = |rate: u32| Case {
         rate: Some(f64::from(rate)),
         cores_bar: Some(1.0),
-        ..durable(&format!("durable-{rate}"), &format!("{rate} a second, 64 B"))
+        ..durable(&format!("durable-{rate}"), &format!("{rate} msg/s, 64 B"))
     };
     vec![
         Case { bar: Some(8.0), ..durable("durable-64", "1,000 in flight, 64 B") },
@@ -83,7 +83,7 @@ pub(super) fn durable() -> Vec<Case> {
         Case {
             rate: Some(20_000.0),
             bar: Some(40.0),
-            ..durable("durable-20000", "20000 a second, 64 B")
+            ..durable("durable-20000", "20000 msg/s, 64 B")
         },
         slower(10_000),
         slower(1_000),
@@ -92,7 +92,7 @@ pub(super) fn durable() -> Vec<Case> {
             pairs: 1,
             window: 1,
             p50_bar: Some(3_000.0),
-            ..durable("durable-lone", "a lone message, 64 B")
+            ..durable("durable-lone", "1 in flight, 64 B")
         },
     ]
 }
@@ -132,7 +132,7 @@ pub(super) fn workers(workers: u16) -> Vec<Case> {
         )
     };
     let of =
-        |qos| [case(qos, "", "", None), case(qos, "-paced", ", 200000 a second", Some(200_000.0))];
+        |qos| [case(qos, "", "", None), case(qos, "-paced", ", 200000 msg/s", Some(200_000.0))];
     [0, 1].into_iter().flat_map(of).collect()
 }
 
@@ -166,13 +166,13 @@ impl Measured {
     pub(super) fn missed(&self) -> Vec<String> {
         let figures = [
             ("CPU-us per message", Some(self.cpu_micros_per_message), self.cpu_micros_bar),
-            ("times its comparison", self.ratio, self.ratio_bar),
+            ("times the baseline", self.ratio, self.ratio_bar),
             ("cores", Some(self.cores), self.cores_bar),
             ("us at the median", Some(self.p50_micros), self.p50_micros_bar),
         ];
         let over = figures.into_iter().filter_map(|(what, value, bar)| {
             let (value, bar) = (value?, bar?);
-            (value > bar).then(|| format!("{}: {value:.2} {what}, bar {bar}", self.name))
+            (value > bar).then(|| format!("{}: {value:.2} {what}, target {bar}", self.name))
         });
         let lost = (self.lost > 0).then(|| format!("{}: {} messages lost", self.name, self.lost));
         over.chain(lost).collect()
@@ -213,18 +213,17 @@ impl Failover {
     /// The bar, in words, if it is missed.
     pub(super) fn missed(&self) -> Option<String> {
         let (value, bar) = (self.p99_millis, self.p99_millis_bar);
-        (value > bar).then(|| format!("failover: {value:.0} ms at p99, bar {bar:.0}"))
+        (value > bar).then(|| format!("failover: {value:.0} ms at p99, target {bar:.0}"))
     }
 }
 
 /// The heading of loads.
-pub(super) const LOAD_HEAD: &str = "\
-| three brokers, TLS between them | CPU-us per message, all brokers | bar | to its comparison | bar | brokers' cores | bar | msg/s | p50 / p99 us | bar p50 | generator CPU-us |
+pub(super) const LOAD_HEAD: &str = "| three brokers, TLS between them | CPU-us per message, all brokers | target | ratio to baseline | target | broker cores | target | msg/s | p50 / p99 us | target p50 | generator CPU-us |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of failovers.
-pub(super) const FAILOVER_HEAD: &str = "\
-| leader killed to the next durable acknowledgement | p50 ms | p99 ms | max ms | bar p99 |
+pub(super) const FAILOVER_HEAD: &str =
+    "| leader killed to the next durable acknowledgement | p50 ms | p99 ms | max ms | target p99 |
 |---|---:|---:|---:|---:|";
 
 pub(super) fn load_row(row: &Measured) -> String {
@@ -305,7 +304,7 @@ mod tests {
         );
         let cells = |text: &str| text.matches('|').count();
         assert_eq!(cells(&text), cells(LOAD_HEAD.lines().nth(1).unwrap()));
-        assert_eq!(row.missed(), [": 1.50 cores, bar 1", ": 3 messages lost"]);
+        assert_eq!(row.missed(), [": 1.50 cores, target 1", ": 3 messages lost"]);
         let failover = failover_row(&Failover::of(vec![1.0]));
         assert_eq!(cells(&failover), cells(FAILOVER_HEAD.lines().nth(1).unwrap()));
     }
@@ -319,6 +318,6 @@ mod tests {
         );
         assert_eq!(figures.missed(), None);
         let slow = Failover::of(vec![2_001.0]).missed();
-        assert_eq!(slow.as_deref(), Some("failover: 2001 ms at p99, bar 2000"));
+        assert_eq!(slow.as_deref(), Some("failover: 2001 ms at p99, target 2000"));
     }
 }

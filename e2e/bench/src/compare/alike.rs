@@ -1,4 +1,4 @@
-//! Brokers as Mosquitto's users start them: the same mosquitto.conf for both programs.
+//! Starts Dunlin and Mosquitto from the same mosquitto.conf.
 
 use std::path::Path;
 use std::time::Duration;
@@ -23,11 +23,11 @@ pub(crate) struct Broker {
     _process: Launcher,
 }
 
-/// Starts Dunlin and, with `with_mosquitto`, Mosquitto, each with a folder of its own below `folder`; `persistence` is the line
-/// of that name.
+/// Starts Dunlin and, with `with_mosquitto`, Mosquitto, each in its own subdirectory of `folder`.
+/// `persistence` sets the option of that name.
 ///
 /// # Errors
-/// One does not start or does not listen.
+/// A broker does not start or does not listen.
 pub(super) fn start(
     programs: &Programs,
     folder: &Path,

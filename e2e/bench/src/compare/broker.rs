@@ -1,4 +1,4 @@
-//! The brokers that are compared: started here, on loopback, and ended when dropped.
+//! The brokers under comparison. They run on loopback and stop when dropped.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ pub(super) struct Broker {
 /// Where the programs are, and what is spoken to them.
 #[derive(Clone, Debug)]
 pub(super) struct Programs {
-    /// The folder with mqtt-operator and mqtt-broker.
+    /// The directory with mqtt-operator and mqtt-broker.
     pub(super) binaries: PathBuf,
     pub(super) mosquitto: PathBuf,
     pub(super) mqtt: Version,
@@ -94,7 +94,7 @@ pub(super) fn mosquitto_version(programs: &Programs) -> Result<String> {
         .arg("-h")
         .env("PATH", path_with_sbin())
         .output()
-        .with_context(|| format!("start {}", programs.mosquitto.display()))?;
+        .with_context(|| format!("cannot start {}", programs.mosquitto.display()))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     let version = text.split_whitespace().skip_while(|word| *word != "version").nth(1);
     Ok(version.unwrap_or("of unknown version").to_owned())
@@ -105,7 +105,7 @@ pub(crate) fn path_with_sbin() -> String {
     format!("{}:/usr/sbin:/usr/local/sbin", std::env::var("PATH").unwrap_or_default())
 }
 
-/// The state folder of `mqtt-operator local up`, seen through its command line.
+/// The state directory of `mqtt-operator local up`, accessed through its CLI.
 struct Local<'a> {
     operator: PathBuf,
     state: &'a Path,
@@ -119,7 +119,7 @@ impl Local<'_> {
             .arg("--state")
             .arg(self.state)
             .output()
-            .with_context(|| format!("start {}", self.operator.display()))?;
+            .with_context(|| format!("cannot start {}", self.operator.display()))?;
         if !output.status.success() {
             let printed = String::from_utf8_lossy(&output.stderr);
             bail!("mqtt-operator local {}: {printed}", arguments.join(" "));
@@ -149,7 +149,7 @@ fn start_dunlin(programs: &Programs, folder: &Path) -> Result<(Broker, Pem)> {
     let mut up = Command::new(&local.operator);
     up.args(["local", "up", "-f"]).arg(&manifests).arg("--state").arg(&state);
     let process = Process::logged(&mut up, &folder.join("dunlin.log"));
-    let mut process = process.context("--binaries names the programs' folder")?.ending_in_order();
+    let mut process = process.context("check the --binaries directory")?.ending_in_order();
     process
         .until(within(DEADLINE), "Dunlin is ready", |_| local.run(&["status", "--wait", "5s"]))?;
     let pid = child_of(process.id())?;
@@ -213,6 +213,6 @@ fn child_of(operator: u32) -> Result<u32> {
         let text = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
         children.extend(text.split_whitespace().filter_map(|pid| pid.parse::<u32>().ok()));
     }
-    ensure!(children.len() == 1, "the operator should have one child and has {children:?}");
+    ensure!(children.len() == 1, "expected one child process of the operator, found {children:?}");
     Ok(children[0])
 }

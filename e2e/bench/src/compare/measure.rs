@@ -1,4 +1,4 @@
-//! Measures one row: the brokers take turns, round by round, and the median counts.
+//! Measures one row: alternates between the brokers in each round, and takes the median.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The comparison: this broker and Mosquitto, started here and driven in turn, as one table.
+//! `mqtt-bench compare`: runs the same workloads against Dunlin and Mosquitto.
 
 pub(crate) mod alike;
 pub(crate) mod broker;
@@ -24,11 +24,12 @@ use table::{
 /// Idle connections that are measured when the limit of open files allows.
 const MANY_IDLE: usize = 50_000;
 
-/// Starts this broker and, when installed, Mosquitto, drives both in turn, and prints a table with the cost of each message.
+/// Benchmarks Dunlin and, if installed, Mosquitto alternately, and prints the cost per message.
 ///
-/// CPU time per delivered message and its ratio to Mosquitto's in the same run hold on a machine that others share; messages per
-/// second don't. Dunlin checks the user's rights on every message; Mosquitto runs with allow_anonymous and no rights. Nothing of
-/// Dunlin is switched off. The brokers listen on loopback only and end with the comparison.
+/// On a shared machine, CPU time per delivered message and its ratio to Mosquitto's in the same run
+/// are stable, but throughput is not. Dunlin checks ACLs on every message and has no feature
+/// disabled; Mosquitto runs with allow_anonymous and no ACLs. The brokers listen on loopback only
+/// and stop when the run ends.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench compare --quick
@@ -36,10 +37,10 @@ const MANY_IDLE: usize = 50_000;
   mqtt-bench compare --only idle --idle 20000
   mqtt-bench compare -o json > figures.json")]
 pub struct CompareArgs {
-    /// The folder with mqtt-operator and mqtt-broker; default: where this program is.
+    /// Directory with mqtt-operator and mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
-    /// Mosquitto's program.
+    /// The Mosquitto binary.
     #[arg(long, default_value = "mosquitto", value_name = "FILE")]
     mosquitto: PathBuf,
     /// Only the rows whose names contain one of these words (comma-separated); a whole name means that row alone. Names:
@@ -47,28 +48,30 @@ pub struct CompareArgs {
     /// returning-memory, returning-durable, idle-broker.
     #[arg(long, default_value = "")]
     only: String,
-    /// One round of one second each, 10,000 connections, 100,000 subscriptions: about four minutes, less exact.
+    /// One round of one second each, 10,000 connections, 100,000 subscriptions. Takes about four
+    /// minutes, and is less precise.
     #[arg(long)]
     quick: bool,
-    /// Rounds; the brokers take turns, the median counts. Default: 3, quick 1.
+    /// Rounds, alternating between brokers; the median is reported. Default: 3, or 1 with --quick.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: Option<u32>,
-    /// Seconds that are measured in each round. Default: 2, quick 1.
+    /// Duration of each round, in seconds. Default: 2, or 1 with --quick.
     #[arg(long)]
     seconds: Option<f64>,
-    /// Messages delivered each second while the latency is measured.
+    /// Messages delivered per second during the latency measurement.
     #[arg(long, default_value_t = 5_000.0)]
     latency_rate: f64,
-    /// MQTT's version.
+    /// The MQTT protocol version.
     #[arg(long, value_enum, default_value = "3.1.1")]
     mqtt: Version,
-    /// Numbers of idle connections (comma-separated). Default: 10,000, and 50,000 where the limit of open files allows.
+    /// Numbers of idle connections (comma-separated). Default: 10,000, and 50,000 if the open-file
+    /// limit allows.
     #[arg(long, value_delimiter = ',')]
     idle: Vec<usize>,
     /// Numbers of subscriptions (comma-separated). Default: 100,000 and 1,000,000.
     #[arg(long, value_delimiter = ',')]
     subscriptions: Vec<usize>,
-    /// Devices that come back to their sessions.
+    /// Number of devices that resume their sessions.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     devices: u32,
     /// text prints Markdown tables, json one object at the end.
@@ -148,10 +151,10 @@ pub fn main(args: &CompareArgs) -> Result<()> {
 fn introduce(mosquitto: &Result<String>, rows: &[Row], effort: &Effort) {
     match mosquitto {
         Ok(version) => println!(
-            "Dunlin {} checks rights on every message; Mosquitto {version} runs with allow_anonymous and no rights.",
+            "Dunlin {} checks ACLs on every message; Mosquitto {version} runs with allow_anonymous and no ACLs.",
             env!("CARGO_PKG_VERSION")
         ),
-        Err(why) => println!("Mosquitto is left out: {why:#} (apt-get install mosquitto)"),
+        Err(why) => println!("Skipping Mosquitto: {why:#} (apt-get install mosquitto)"),
     }
     let longest = row::estimate(
         rows,
@@ -160,8 +163,8 @@ fn introduce(mosquitto: &Result<String>, rows: &[Row], effort: &Effort) {
         effort.warm_up + effort.latency_length,
     );
     println!(
-        "{} rows, {} rounds of {:.1} s in turn, medians; latency at {:.0} delivered messages a second; about {:.0} \
-         minutes.",
+        "{} rows, medians of {} alternating rounds of {:.1} s; latency at {:.0} delivered messages \
+         per second; about {:.0} minutes.",
         rows.len(),
         effort.rounds,
         effort.length.as_secs_f64(),
@@ -232,7 +235,7 @@ impl Comparison {
         if self.results.returning.is_empty() {
             self.head(RETURNING_HEAD);
         }
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let brokers = alike::start(&self.programs, folder.path(), self.with_mosquitto, is_durable)?;
         let figures = alike::returning(self.effort.devices, &brokers, self.effort.rounds)?;
         let measured = measured(row, None, figures)?;
@@ -243,7 +246,7 @@ impl Comparison {
 
     fn at_rest(&mut self, row: &Row) -> Result<()> {
         self.head(AT_REST_HEAD);
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let brokers = alike::start(&self.programs, folder.path(), self.with_mosquitto, true)?;
         let figures = brokers.iter().map(|broker| alike::at_rest(self.effort.rest, broker));
         let measured = measured(row, None, figures.collect::<Result<_>>()?)?;
@@ -256,7 +259,7 @@ impl Comparison {
         &mut self,
         measure: impl FnOnce(&mut Self, &[Broker]) -> Result<()>,
     ) -> Result<()> {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let brokers = broker::start(&self.programs, folder.path(), self.with_mosquitto)?;
         measure(self, &brokers)
     }

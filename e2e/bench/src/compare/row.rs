@@ -1,4 +1,4 @@
-//! The rows of the comparison, by name, each with the bar that Dunlin holds itself to. Pure.
+//! The comparison's named workloads, each with Dunlin's performance target. Pure.
 
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ impl Row {
             Self::Subscribe { filters } => format!("{filters} subscriptions"),
             Self::Returning { is_durable: true } => "sessions on disk".to_owned(),
             Self::Returning { is_durable: false } => "sessions in memory".to_owned(),
-            Self::IdleBroker => "nobody connected".to_owned(),
+            Self::IdleBroker => "no clients".to_owned(),
         }
     }
 }
@@ -180,7 +180,7 @@ pub(super) fn rows(only: &str, idle: &[usize], filters: &[usize]) -> Result<Vec<
         words.is_empty() || words.iter().any(|word| means(word, &name))
     };
     let chosen: Vec<Row> = all.iter().filter(|row| wanted(row)).copied().collect();
-    ensure!(!chosen.is_empty(), "--only {only} selects no row; there are: {}", names.join(", "));
+    ensure!(!chosen.is_empty(), "--only {only} matches no row; rows: {}", names.join(", "));
     Ok(chosen)
 }
 

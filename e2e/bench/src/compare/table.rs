@@ -1,4 +1,4 @@
-//! The measured rows as Markdown. Pure.
+//! Renders the comparison's results as Markdown. Pure.
 
 use std::fmt::Write as _;
 
@@ -35,13 +35,11 @@ pub(super) struct Results {
 }
 
 /// The heading of the rows of load.
-pub(super) const LOAD_HEAD: &str = "\
-| CPU-us per delivered message | Dunlin | Mosquitto | ratio | bar | msg/s Dunlin | Mosquitto | p50 / p99 / p999 us Dunlin | Mosquitto |
+pub(super) const LOAD_HEAD: &str = "| CPU-us per delivered message | Dunlin | Mosquitto | ratio | target | msg/s Dunlin | Mosquitto | p50 / p99 / p999 us Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the rows of idle connections.
-pub(super) const IDLE_HEAD: &str = "\
-| idle | KB per connection: Dunlin | Mosquitto | bar | CPU-us per opened: Dunlin | Mosquitto | ratio | bar | opened/s Dunlin | Mosquitto |
+pub(super) const IDLE_HEAD: &str = "| idle | KB per connection: Dunlin | Mosquitto | target | CPU-us per connect: Dunlin | Mosquitto | ratio | target | connects/s Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the rows of subscriptions.
@@ -50,13 +48,11 @@ pub(super) const SUBSCRIBE_HEAD: &str = "\
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the rows of devices that come back.
-pub(super) const RETURNING_HEAD: &str = "\
-| devices that come back | CPU-us each: Dunlin | Mosquitto | ratio | bar | devices/s Dunlin | Mosquitto | bar | generator CPU-us |
+pub(super) const RETURNING_HEAD: &str = "| reconnecting devices | CPU-us each: Dunlin | Mosquitto | ratio | target | devices/s Dunlin | Mosquitto | target | generator CPU-us |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// The heading of the row of a broker without clients.
-pub(super) const AT_REST_HEAD: &str = "\
-| an idle broker | MB of its own (in no file): Dunlin | Mosquitto | bar | % of a core: Dunlin | Mosquitto | bar | threads: Dunlin | Mosquitto | wakes/s: Dunlin | Mosquitto |
+pub(super) const AT_REST_HEAD: &str = "| idle broker | private MB (of which anonymous): Dunlin | Mosquitto | target | % of a core: Dunlin | Mosquitto | target | threads: Dunlin | Mosquitto | wake-ups/s: Dunlin | Mosquitto |
 |---|---:|---:|---:|---:|---:|---:|---:|---:|---:|---:|";
 
 /// A figure of a broker that may be left out.

@@ -1,4 +1,4 @@
-//! The modules that are measured. Each refuses a payload of one byte, which shows that it runs.
+//! The benchmarked WebAssembly modules. Each rejects a one-byte payload, to prove that it runs.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -76,12 +76,12 @@ fn compile(folder: &Path, output: &str, options: &[&str]) -> Result<PathBuf> {
     fs::write(folder.join("dunlin.h"), include_str!("../../../../sdk/c/dunlin.h"))?;
     let mut command = Command::new("clang");
     command.args(options).args(["-O2", "-o", output, "edit.c"]).current_dir(folder);
-    let done = command.output().context("start clang")?;
+    let done = command.output().context("cannot start clang")?;
     ensure!(done.status.success(), "clang: {}", String::from_utf8_lossy(&done.stderr));
     Ok(folder.join(output))
 }
 
-/// Writes the module to the folder, and gives its table of a `broker.toml`.
+/// Writes the module to the directory, and returns its `broker.toml` table.
 pub(crate) fn table(folder: &Path, module: &[u8], topic: &str) -> Result<String> {
     let file = folder.join("module.wasm");
     fs::write(&file, module)?;
@@ -94,9 +94,9 @@ pub(crate) fn table(folder: &Path, module: &[u8], topic: &str) -> Result<String>
 /// Waits until a module gets the topic's messages: the figures would mean nothing otherwise.
 pub(crate) fn until_called(address: SocketAddr, topic: &str) -> Result<()> {
     let mut client = connect(address, "probe", Session::Clean)?;
-    until(&format!("an extension sees {topic}"), || {
+    until(&format!("an extension handles {topic}"), || {
         let reason = acknowledged(&mut client, topic, b"?")?;
-        ensure!(reason == ReasonCode::NotAuthorized, "the answer is {reason:?}");
+        ensure!(reason == ReasonCode::NotAuthorized, "unexpected reason {reason:?}");
         Ok(())
     })
 }
@@ -109,5 +109,5 @@ pub(super) fn acknowledged(
 ) -> Result<ReasonCode> {
     let message = Message::new(topic, payload, QoS::AtLeastOnce);
     request::publish(V5, PacketId::MIN, message, client.output())?;
-    Ok(Ack::from_packet(&client.receive()?.packet()?).context("the answer is no PUBACK")?.reason)
+    Ok(Ack::from_packet(&client.receive()?.packet()?).context("expected a PUBACK")?.reason)
 }

@@ -1,4 +1,5 @@
-//! What an extension costs, beside a plugin of Mosquitto, and whether a greedy one holds others up.
+//! `mqtt-bench extensions`: an extension's cost compared with a Mosquitto plugin, and the latency
+//! that a CPU-heavy extension adds for other clients.
 
 pub(crate) mod guests;
 
@@ -28,23 +29,24 @@ const GREEDY_TOPIC: &str = "bench/greedy";
 /// Between two round trips.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Measures the CPU time that an extension adds to a message, beside a plugin of Mosquitto.
+/// Measures the CPU time that an extension adds per message, compared with a Mosquitto plugin.
 ///
-/// One client publishes 64 bytes at QoS 0 to one subscriber, through a broker with one worker. Then another client's round trips
-/// are timed while a module uses nearly all its fuel. It starts its own brokers on loopback, and prints Markdown tables. It leaves
-/// out the rows whose programs are missing: clang with wasi-libc, and Mosquitto with its headers.
+/// One client publishes 64 bytes at QoS 0 to one subscriber, through a broker with one worker. Then
+/// another client's round trips are timed while a module uses nearly all its fuel. Starts its own
+/// brokers on loopback, and prints Markdown tables. Skips rows whose tools are missing: clang with
+/// wasi-libc, and Mosquitto with its headers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ExtensionsArgs {
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// The program of Mosquitto 2.0.
+    /// The Mosquitto 2.0 binary.
     #[arg(long, default_value = "mosquitto", value_name = "FILE")]
     mosquitto: PathBuf,
-    /// The length of one measurement. Round trips are timed for four times as long.
+    /// Seconds per measurement. Round trips are timed for four times as long.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Rounds. The brokers take turns, and the median counts.
+    /// Rounds, alternating between brokers; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
 }
@@ -78,7 +80,7 @@ pub fn main(args: &ExtensionsArgs) -> Result<()> {
         }
     }
     let columns = ["", "CPU-µs", "added", "idle anonymous memory, KiB"];
-    print_head("A message of 64 bytes at QoS 0", &columns);
+    print_head("A 64-byte message at QoS 0", &columns);
     for group in groups {
         for row in &group {
             let added =
@@ -93,7 +95,7 @@ pub fn main(args: &ExtensionsArgs) -> Result<()> {
 
 /// The rows of Dunlin and those of Mosquitto. The first of each has nothing added.
 fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
-    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let with = |module: Vec<u8>| dunlin(binaries, Some((&module[..], TOPIC)));
     let mut ours = vec![
         Row::new("Dunlin without an extension", dunlin(binaries, None)?, PAYLOAD)?,
@@ -102,7 +104,7 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
     ];
     match guests::edit_module(folder.path()) {
         Ok(module) => ours.push(Row::new("a hook that edits JSON", with(module)?, EDITED)?),
-        Err(error) => println!("left out: the JSON edit: {error:#}\n"),
+        Err(error) => println!("skipping the JSON edit: {error:#}\n"),
     }
     let start = |plugin: PathBuf| -> Result<[Running; 2]> {
         Ok([
@@ -116,7 +118,7 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
             Row::new("a C plugin with the same JSON edit", with, EDITED)?,
         ],
         Err(error) => {
-            println!("left out: Mosquitto: {error:#}\n");
+            println!("skipping Mosquitto: {error:#}\n");
             Vec::new()
         }
     };
@@ -125,7 +127,7 @@ fn start_all(binaries: &Path, program: &Path) -> Result<[Vec<Row>; 2]> {
 
 /// Starts Dunlin, with a module on a topic or without any.
 fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> {
-    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut broker = Broker::new(binaries, folder, "workers = 1", 0);
     if let Some((module, topic)) = extension {
         broker.append(&guests::table(broker.directory.path(), module, topic)?);
@@ -140,7 +142,7 @@ fn dunlin(binaries: &Path, extension: Option<(&[u8], &str)>) -> Result<Running> 
 
 /// Starts Mosquitto with further `lines` in its configuration.
 fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
-    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let lines = format!("allow_anonymous true\nset_tcp_nodelay true\n{lines}");
     let broker = start_one(Version::V5, "Mosquitto", program, folder.path(), &lines)?;
     let (address, pid) = (broker.target.address, broker.pid);
@@ -164,7 +166,7 @@ fn round_trip(client: &mut Connection, wanted: &str) -> Result<()> {
     request::publish(V5, PacketId::MIN, message, client.output())?;
     match client.receive()?.packet()? {
         Packet::Publish(publish) if publish.payload == wanted.as_bytes() => Ok(()),
-        other => bail!("{wanted} should have come, and not {other:?}"),
+        other => bail!("expected {wanted}, received {other:?}"),
     }
 }
 
@@ -190,10 +192,10 @@ fn beside_a_greedy_guest(binaries: &Path, length: Duration) -> Result<()> {
         is_over.store(true, Relaxed);
         (beside, publishing.join())
     });
-    let Ok(calls) = calls else { bail!("the publisher has panicked") };
+    let Ok(calls) = calls else { bail!("the publisher panicked") };
     let columns = ["", "median", "99th percentile", "longest"];
     print_head("Another client's round trip, in µs", &columns);
-    let busy = format!("beside {} calls that each use 95 % of their fuel", calls?);
+    let busy = format!("during {} calls that each use 95 % of their fuel", calls?);
     for (name, Latency { p50, p99, max, .. }) in [("alone", alone), (busy.as_str(), beside?)] {
         println!("| {name} | {p50:.0} | {p99:.0} | {max:.0} |");
     }
@@ -205,7 +207,7 @@ fn publish_until(address: SocketAddr, is_over: &AtomicBool) -> Result<u32> {
     let (mut publisher, mut calls) = (work::connect(address, "greedy", Session::Clean)?, 0);
     while !is_over.load(Relaxed) {
         let reason = guests::acknowledged(&mut publisher, GREEDY_TOPIC, PAYLOAD.as_bytes())?;
-        ensure!(!reason.is_error(), "the greedy module has failed: {reason:?}");
+        ensure!(!reason.is_error(), "the CPU-heavy module failed: {reason:?}");
         calls += 1;
     }
     Ok(calls)

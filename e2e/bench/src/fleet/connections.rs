@@ -1,4 +1,4 @@
-//! The costs of connected clients: their filters elsewhere, their memory, and their return.
+//! Measures the cost of connected clients: their filters on peers, their memory, and reconnects.
 
 use std::time::Duration;
 
@@ -36,7 +36,12 @@ pub(super) fn idle(args: &FleetArgs, table: &mut Table) -> Result<()> {
     for (is_tls, name, goal) in [(true, "with", 5_000.0), (false, "without", 1_200.0)] {
         let report = args.with_rig(|rig| rig.idle(args.connections as usize, is_tls))?;
         let what = format!("memory for each of {} idle connections {name} TLS", args.connections);
-        table.at_most(&what, report.bytes_per_connection.context("no broker runs")?, goal, "B");
+        table.at_most(
+            &what,
+            report.bytes_per_connection.context("no broker is running")?,
+            goal,
+            "B",
+        );
     }
     Ok(())
 }
@@ -66,7 +71,7 @@ pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let mut programs = vec![("Dunlin", args.folder()?.join("mqtt-broker"))];
     programs.extend(mosquitto.map(|_| ("Mosquitto", args.mosquitto.clone())));
     for (persistence, place) in [(false, "in memory"), (true, "on disk")] {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let lines = format!("persistence {persistence}\nallow_anonymous true\n");
         let brokers = programs.iter().map(|(name, program)| {
             alike::start_one(Version::V311, name, program, folder.path(), &lines)
@@ -76,8 +81,7 @@ pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
         let reports = alike::returning(devices, &brokers, ROUNDS)?;
         let mut micros = reports.iter().filter_map(|report| report.cpu_micros_per_device);
         let own = micros.next().context("no broker was measured")?;
-        let what =
-            format!("CPU time for a device that returns to its session {place}, on one broker");
+        let what = format!("CPU time for a device to resume its session {place}, on one broker");
         match micros.next() {
             Some(other) => {
                 let measured = format!("{own:.0} us, {:.2} times Mosquitto's", own / other);

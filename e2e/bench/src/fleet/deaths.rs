@@ -1,4 +1,5 @@
-//! A follower is killed and returns, and then the leader is killed: the wills, and the turns of the others.
+//! Kills and restarts a follower, then kills the leader. Measures will delivery and the event-loop
+//! iterations of the surviving brokers.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -46,7 +47,7 @@ pub(super) fn turns(args: &FleetArgs, table: &mut Table) -> Result<()> {
         let (time, most) = (started.elapsed(), rig.settle()?.into_iter().fold(0.0, f64::max));
         note(
             &format!("{} clients with wills connect, {} % durable", 3 * each, args.durable_percent),
-            &format!("{time:.1?}; the fullest broker has {:.0} MB", most / 1e6),
+            &format!("{time:.1?}; the largest broker uses {:.0} MB", most / 1e6),
         );
         turn_row(table, "while they connect", &before, &rig.scrape()?);
         for (who, role) in VICTIMS {
@@ -77,13 +78,18 @@ pub(super) fn turns(args: &FleetArgs, table: &mut Table) -> Result<()> {
                 let started = Instant::now();
                 rig.brokers.nodes[victim].start()?;
                 rig.brokers.ready(STEP_WITHIN)?;
-                note("it starts again", &format!("ready after {:.1?}", started.elapsed()));
+                note("broker restart", &format!("ready after {:.1?}", started.elapsed()));
                 rig.connect(&clients(victim))?;
                 rig.settle()?;
                 // The new process loads its state before it serves anybody.
                 let mut others = rig.scrape()?;
                 others.retain(|pid, _| after.contains_key(pid));
-                turn_row(table, "of the others while it and its clients return", &after, &others);
+                turn_row(
+                    table,
+                    "on the other brokers while it and its clients reconnect",
+                    &after,
+                    &others,
+                );
             }
         }
         Ok(())
@@ -123,7 +129,9 @@ async fn kill(rig: &mut Rig, victim: usize, expected: u32) -> Result<(u32, Durat
         let Ok(frame) = tokio::time::timeout_at(deadline.into(), watcher.receive()).await else {
             break;
         };
-        if let Packet::Publish(will) = frame.context("the watcher of wills was closed")?.packet()? {
+        if let Packet::Publish(will) =
+            frame.context("the will subscriber was disconnected")?.packet()?
+        {
             let topic = will.topic.to_string();
             if topic.starts_with(&own) && heard.insert(topic) {
                 last = killed.elapsed();

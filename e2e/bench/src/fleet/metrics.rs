@@ -1,4 +1,4 @@
-//! A broker's metrics, and the longest turn of its cluster thread between two scrapes.
+//! Parses broker metrics, and finds the cluster thread's longest iteration between two scrapes.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ pub(super) fn turn_row(table: &mut Table, when: &str, before: &Scrapes, after: &
         measured += &format!("; elections: {terms}");
     }
     let goal = format!("{} ms", TURN_GOAL * 1e3);
-    table.row(&format!("longest turn {when}"), &measured, &goal, wall <= TURN_GOAL);
+    table.row(&format!("longest iteration {when}"), &measured, &goal, wall <= TURN_GOAL);
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The figures of a large fleet on three brokers, each beside its goal.
+//! `mqtt-bench fleet`: measures a large fleet on three brokers against performance targets.
 
 mod connections;
 mod deaths;
@@ -19,82 +19,83 @@ use crate::process::binaries;
 use rig::Rig;
 use table::Table;
 
-/// Measures what millions of devices cost three brokers, and prints each figure beside its goal.
+/// Measures the cost of millions of devices on three brokers, against performance targets.
 ///
-/// Each part starts its own cluster on loopback. Most clients live in the memory of mqtt-broker-fleet, so they need no sockets.
-/// The default sizes need about 16 GB of memory, and 30 GB of disk in TMPDIR.
+/// Each part starts its own cluster on loopback. Most clients run inside mqtt-broker-fleet, so they
+/// need no sockets. The default sizes need about 16 GB of memory, and 30 GB of disk in TMPDIR.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench fleet --only sessions,broadcast --sessions 1000000
   mqtt-bench fleet --only deaths,wills --clients 150000")]
 pub struct FleetArgs {
-    /// The folder with mqtt-broker, mqtt-broker-fleet and mqtt-operator; default: this program's own.
+    /// Directory with mqtt-broker, mqtt-broker-fleet and mqtt-operator; default: this binary's
+    /// directory.
     #[arg(long, value_name = "DIR")]
     binaries: Option<PathBuf>,
     /// Only these parts (comma-separated).
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Workers of each broker.
+    /// Workers per broker.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u16).range(1..=32))]
     workers: u16,
-    /// Filters of another broker's clients.
+    /// Number of topic filters subscribed on a peer broker.
     #[arg(long, default_value_t = 300_000, value_parser = value_parser!(u32).range(1..))]
     filters: u32,
-    /// Clients with real sockets: idle ones, and those that return.
+    /// Clients with real sockets, for the idle and returning parts.
     #[arg(long, default_value_t = 15_000, value_parser = value_parser!(u32).range(1..))]
     connections: u32,
-    /// Absent sessions.
+    /// Number of offline sessions.
     #[arg(long, default_value_t = 3_000_000, value_parser = value_parser!(u32).range(1..))]
     sessions: u32,
-    /// Connected clients of the whole cluster when a broker dies. Each has a filter and a will.
+    /// Clients connected to the cluster when a broker is killed. Each has a filter and a will.
     #[arg(long, default_value_t = 1_500_000, value_parser = value_parser!(u32).range(3..))]
     clients: u32,
     /// The percentage of those clients with durable sessions.
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(..=100))]
     durable_percent: u32,
-    /// Clean sessions with wills at a broker that dies.
+    /// Clean sessions with wills on the killed broker.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(1..))]
     wills: u32,
-    /// Absent devices with queues.
+    /// Offline devices with queued messages.
     #[arg(long, default_value_t = 5_000, value_parser = value_parser!(u32).range(1..))]
     queues: u32,
     /// Messages of 512 B in each of those queues.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(4..))]
     queue_length: u32,
-    /// Devices of the run that is compared with its plan.
+    /// Devices in the run that is compared with its capacity plan.
     #[arg(long, default_value_t = 500_000, value_parser = value_parser!(u32).range(20..))]
     planned: u32,
-    /// Figures for that plan, from `mqtt-bench capacity`; default: the operator's own.
+    /// Measurements for that plan, from `mqtt-bench capacity`; default: the built-in ones.
     #[arg(long, value_name = "FILE")]
     figures: Option<PathBuf>,
-    /// Milliseconds for which a steady state is watched.
+    /// How long to observe a steady state, in milliseconds.
     #[arg(long, default_value_t = 3_000, value_parser = value_parser!(u64).range(1..=600_000))]
     watch_millis: u64,
-    /// Mosquitto's program.
+    /// The Mosquitto binary.
     #[arg(long, default_value = "mosquitto", value_name = "FILE")]
     mosquitto: PathBuf,
-    /// Fail if a goal is missed.
+    /// Fail if a performance target is missed.
     #[arg(long)]
     strict: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Memory for a filter of another broker's client.
+    /// Memory per topic filter subscribed on a peer broker.
     Filters,
     /// Memory for an idle connection.
     Idle,
-    /// CPU time for a device that returns, beside Mosquitto's.
+    /// CPU time per reconnecting device, compared with Mosquitto.
     Returning,
     /// Wills of clean sessions whose broker dies.
     Wills,
     /// Memory, disk and writes for queued messages.
     Queues,
-    /// Writes while those queues stand still.
+    /// Disk writes while those queues are idle.
     Still,
-    /// Memory for an absent session.
+    /// Memory per offline session.
     Sessions,
-    /// A durable publisher's wait while those sessions are scraped.
+    /// Durable publish latency during a metrics scrape, with those sessions.
     Scrape,
     /// The same while they are listed.
     Listing,
@@ -102,13 +103,13 @@ enum Part {
     Backup,
     /// The same during a snapshot.
     Snapshot,
-    /// The same during a message to all of them.
+    /// The same during a broadcast to all of them.
     Broadcast,
     /// The same while a broker joins with an empty disk.
     Join,
-    /// Turns of the cluster thread when a follower and the leader die.
+    /// Event-loop iteration times of the cluster thread when a follower and the leader are killed.
     Deaths,
-    /// A run beside its plan.
+    /// A real run compared with its capacity plan.
     Plan,
 }
 
@@ -159,6 +160,6 @@ pub fn main(args: &FleetArgs) -> Result<()> {
         }
     }
     ensure!(table.failed.is_empty(), "not measured: {}", table.failed.join("; "));
-    ensure!(!args.strict || table.missed == 0, "missed goals: {}", table.missed);
+    ensure!(!args.strict || table.missed == 0, "missed targets: {}", table.missed);
     Ok(())
 }

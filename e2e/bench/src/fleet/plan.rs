@@ -1,4 +1,4 @@
-//! A real run beside what `mqtt-operator plan` expects of it.
+//! Compares a real run with the estimate of `mqtt-operator plan`.
 
 use std::process::Command;
 
@@ -56,7 +56,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let plan = ask(args, &format!("--devices {pairs} --rate {rate}/{pairs}"))?;
     let planned = plan["steadyMillicores"].as_f64().context("steadyMillicores")?;
     let what = format!(
-        "the plan for {rate:.0} messages a second, over {} TLS connections: CPU",
+        "the plan for {rate:.0} messages per second, over {} TLS connections: CPU",
         2 * pairs
     );
     compare(table, &what, planned, cores * 1e3, "millicores");
@@ -72,7 +72,8 @@ fn ask(args: &FleetArgs, flags: &str) -> Result<Value> {
     if let Some(file) = &args.figures {
         command.arg("--figures").arg(file);
     }
-    let output = command.output().with_context(|| format!("start {}", operator.display()))?;
+    let output =
+        command.output().with_context(|| format!("cannot start {}", operator.display()))?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     let plan: Value = serde_json::from_slice(&output.stdout)?;
     ensure!(plan["clusters"] == 1, "the plan has several clusters: lower --planned");

@@ -1,4 +1,4 @@
-//! Queued messages: how memory, disk and writes grow with them, and what is written while they stand still.
+//! Measures the memory, disk space and disk writes of growing queues and of idle queues.
 
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
@@ -98,7 +98,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
         note("a queued message: disk", &format!("{:.0} B", disk / all));
         anyhow::ensure!(
             written > 0.0,
-            "the system counts no writes: set TMPDIR to a folder on a disk"
+            "the kernel reports no disk writes: set TMPDIR to a directory on a disk"
         );
         table.at_most("a queued message: written", written / all, 1_300.0, "B");
         turn_row(table, "while the queues fill", &scraped, &rig.scrape()?);
@@ -106,7 +106,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
             stand_still(rig, args, all, table)?;
         }
         let mut device = rig.client(1, "away-0", true)?;
-        device.fetch(args.queue_length as usize, PAYLOAD_BYTES).context("read a queue back")
+        device.fetch(args.queue_length as usize, PAYLOAD_BYTES).context("cannot read a queue back")
     })
 }
 
@@ -115,7 +115,7 @@ fn stand_still(rig: &Rig, args: &FleetArgs, messages: f64, table: &mut Table) ->
     std::thread::sleep(args.watch());
     let [.., written] = rig.read()?.since(&before);
     table.at_most(
-        "a message that stands still: written without traffic",
+        "a message in an idle queue: written without traffic",
         written / messages,
         0.0,
         "B",
@@ -124,7 +124,7 @@ fn stand_still(rig: &Rig, args: &FleetArgs, messages: f64, table: &mut Table) ->
     let (alone, beside) = (args.with_rig(|empty| traffic(empty))?, traffic(rig)?);
     let more = beside.written - beside.sent * alone.written / alone.sent;
     let what = format!(
-        "a message that stands still: written for a snapshot, after {:.0} MB of other traffic",
+        "a message in an idle queue: written for a snapshot, after {:.0} MB of other traffic",
         beside.sent / 1e6
     );
     table.at_most(&what, more / messages, 0.0, "B");
@@ -147,7 +147,7 @@ fn traffic(rig: &Rig) -> Result<Traffic> {
     Ok(Traffic { sent: 3.0 * sent / snapshots, written: (after[0] - before[0]) / snapshots })
 }
 
-/// The room that a folder takes. A file that vanishes meanwhile counts as empty.
+/// The disk usage of a directory. A file that is deleted meanwhile counts as empty.
 fn disk_bytes(folder: &Path) -> u64 {
     let size = |entry: std::fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() => disk_bytes(&entry.path()),

@@ -1,4 +1,4 @@
-//! Three brokers that take clients in memory.
+//! The fleet benchmark's harness: three brokers with in-process clients.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -52,7 +52,7 @@ impl Rig {
         workers: u16,
         measure: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let settings = ClusterSettings {
             program: binaries.join(FLEET_PROGRAM),
             folder: folder.path().to_owned(),
@@ -79,8 +79,9 @@ impl Rig {
 
     /// The ordinals of the leader and of the two others.
     pub(crate) fn roles(&self) -> Result<[usize; 3]> {
-        let leader =
-            until("a broker leads", || self.brokers.leader(ANSWERS_WITHIN).context("none does"))?;
+        let leader = until("a leader is elected", || {
+            self.brokers.leader(ANSWERS_WITHIN).context("no leader")
+        })?;
         Ok([0, 1, 2].map(|next| (leader + next) % 3))
     }
 
@@ -103,12 +104,12 @@ impl Rig {
     fn wait(&self, what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
         let started = Instant::now();
         while !is_done()? {
-            ensure!(started.elapsed() < STEP_WITHIN, "{what}: not within {STEP_WITHIN:?}");
+            ensure!(started.elapsed() < STEP_WITHIN, "{what}: timed out after {STEP_WITHIN:?}");
             for node in self.running() {
                 node.pid()
                     .map(usage)
                     .transpose()
-                    .with_context(|| format!("{} has ended", node.name))?;
+                    .with_context(|| format!("{} has exited", node.name))?;
             }
             std::thread::sleep(LOOK);
         }

@@ -1,4 +1,4 @@
-//! Absent sessions: their memory, and how long work on all of them holds up a durable publisher.
+//! Measures the memory of offline sessions, and how long bulk operations on them delay a publisher.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -23,12 +23,12 @@ type Work = fn(&mut Rig, &FleetArgs, usize) -> Result<()>;
 
 pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let works: [(Part, &str, Work); 7] = [
-        (Part::Sessions, "in a quiet cluster", rest),
+        (Part::Sessions, "in an idle cluster", rest),
         (Part::Scrape, "during scrapes", scrape),
         (Part::Listing, "during a listing", list),
         (Part::Backup, "during a backup", back_up),
         (Part::Snapshot, "during a snapshot", |rig, _, _| rig.cause_snapshots().map(drop)),
-        (Part::Broadcast, "during a message to all", broadcast),
+        (Part::Broadcast, "during a broadcast", broadcast),
         (Part::Join, "during a join", join),
     ];
     args.with_rig(|rig| {
@@ -59,10 +59,10 @@ fn create(rig: &Rig, count: u32, table: &mut Table) -> Result<()> {
     rig.connect(&spread("device", count, "durable=true,filters=2,stay=false"))?;
     let count = f64::from(count);
     rig.all_reach("durable_sessions", count)?;
-    note("new sessions", &format!("{:.0} a second", count / started.elapsed().as_secs_f64()));
-    let what = format!("memory for each of {count} absent sessions with two filters");
+    note("new sessions", &format!("{:.0} per second", count / started.elapsed().as_secs_f64()));
+    let what = format!("memory for each of {count} offline sessions with two filters");
     table.at_most(&what, most_grown(&before, &rig.settle()?) / count, 600.0, "B");
-    turn_row(table, "while they are made", &scraped, &rig.scrape()?);
+    turn_row(table, "while they are created", &scraped, &rig.scrape()?);
     Ok(())
 }
 
@@ -123,7 +123,7 @@ fn list(rig: &mut Rig, _: &FleetArgs, at: usize) -> Result<()> {
             let (code, answer) = admin.call("POST", path::ALL_CLIENTS_LIST, &body, STEP_WITHIN)?;
             ensure!(code == 200, "{code}: {answer}");
             let Gathered::<ClientList> { mut answer, silent } = serde_json::from_str(&answer)?;
-            ensure!(silent.is_empty(), "no answer from {silent:?}");
+            ensure!(silent.is_empty(), "no response from {silent:?}");
             query.after = answer.clients.pop();
             ensure!(page > 0 || query.after.is_some(), "the list is empty");
         }

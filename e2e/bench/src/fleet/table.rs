@@ -1,4 +1,4 @@
-//! The table. Each row is printed as soon as it is measured.
+//! The fleet benchmark's result table. Each row is printed as soon as it is measured.
 
 use crate::output::print_head;
 
@@ -10,7 +10,7 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn begin() -> Self {
-        print_head("A fleet on three brokers", &["what", "measured", "goal", "met"]);
+        print_head("A fleet on three brokers", &["what", "measured", "target", "met"]);
         Self { missed: 0, failed: Vec::new() }
     }
 

@@ -1,4 +1,4 @@
-//! The time and the cost of a change over `$CONTROL`, by the number of clients that exist.
+//! Measures the latency and cost of a `$CONTROL` change, for different numbers of clients.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,7 +26,8 @@ const CHANGES_MIN: u32 = 4;
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     print_head(
         &format!(
-            "A rule is added to a role or removed; each client has a role of {RULES} rules. The answer means enforced."
+            "Adding or removing a role's ACL rule; each client has a role with {RULES} rules. The \
+             response is sent once the change is enforced."
         ),
         &[
             "brokers",
@@ -34,16 +35,22 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
             "changes",
             "p50, ms",
             "p99, ms",
-            "CPU-ms a change, all brokers",
+            "CPU-ms per change, all brokers",
             "MiB resident, first broker",
         ],
     );
     for &clients in &args.clients {
-        println!("| Dunlin, three, at a follower | {clients} | {} |", in_cluster(args, clients)?);
+        println!(
+            "| Dunlin, three brokers, via a follower | {clients} | {} |",
+            in_cluster(args, clients)?
+        );
         let document = document(clients)?;
         let alone = |program: &Path| stand_alone(args, program, &document, clients);
-        println!("| Dunlin, alone with the JSON file | {clients} | {} |", alone(&args.program()?)?);
-        let left_out = |error| format!("left out: {error:#} | | | |").replace('\n', " ");
+        println!(
+            "| Dunlin, stand-alone with the JSON file | {clients} | {} |",
+            alone(&args.program()?)?
+        );
+        let left_out = |error| format!("skipped: {error:#} | | | |").replace('\n', " ");
         println!("| Mosquitto | {clients} | {} |", alone(&args.mosquitto).unwrap_or_else(left_out));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Logins a second by source, with and without cache.
+//! Measures logins per second for each identity provider, with and without the cache.
 
 use std::time::{Duration, Instant};
 
@@ -18,14 +18,14 @@ const CLIENTS: u32 = 64;
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     print_head(
         &format!(
-            "Logins at one broker: {CLIENTS} users connect and disconnect; hashes have one round."
+            "Logins on one broker: {CLIENTS} users connect and disconnect; hashes use one iteration."
         ),
-        &["source", "logins/s, no cache", "broker CPU-µs", "logins/s, cached", "broker CPU-µs"],
+        &["provider", "logins/s, no cache", "broker CPU-µs", "logins/s, cached", "broker CPU-µs"],
     );
     let rounds = args.logins.div_ceil(CLIENTS);
     let cluster = args.broker(&[], 0)?;
     let own = vec![cluster.brokers.login.clone(); CLIENTS as usize];
-    println!("| the cluster's own user | {} | | |", by_password(cluster, &own, rounds)?);
+    println!("| built-in user | {} | | |", by_password(cluster, &own, rounds)?);
     for (name, start) in sources::ALL {
         let Some(served) = start(CLIENTS) else {
             println!("| {name} | not installed | | | |");

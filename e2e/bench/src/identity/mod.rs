@@ -1,4 +1,4 @@
-//! The figures of identity: logins, a reconnect storm, `$CONTROL`, and a PUBLISH beside sources.
+//! `mqtt-bench identity`: logins, reconnect storms, `$CONTROL`, and identity provider overhead.
 
 mod control;
 mod logins;
@@ -23,9 +23,11 @@ use crate::target::{Connection, Target};
 /// How long an answer may take.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(120);
 
-/// Measures logins by source, a reconnect storm, changes over $CONTROL, and a PUBLISH beside sources.
+/// Measures logins per identity provider, a reconnect storm, $CONTROL changes, and the effect of
+/// identity providers on PUBLISH.
 ///
-/// It starts its own brokers and servers on loopback, and prints Markdown tables. A server that is not installed is left out.
+/// Starts its own brokers and servers on loopback, and prints Markdown tables. Skips servers that
+/// are not installed.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench identity
@@ -35,10 +37,10 @@ pub struct IdentityArgs {
     /// The parts to measure; default: all.
     #[arg(value_enum)]
     parts: Vec<Part>,
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// Logins for each source, with and without cache.
+    /// Logins per identity provider, with and without the cache.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=20_000))]
     logins: u32,
     /// Devices in the storm.
@@ -50,7 +52,7 @@ pub struct IdentityArgs {
     /// Seconds for each round of changes or messages.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Mosquitto's program.
+    /// The Mosquitto binary.
     #[arg(long, default_value = "mosquitto", value_name = "PROGRAM")]
     mosquitto: PathBuf,
     /// Mosquitto's dynamic-security plugin.
@@ -60,13 +62,13 @@ pub struct IdentityArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Logins a second by source, with and without cache.
+    /// Logins per second for each identity provider, with and without the cache.
     Logins,
-    /// Devices that connect at once, against PostgreSQL.
+    /// A connection storm, authenticated by PostgreSQL.
     Storm,
-    /// The cost of a message without sources and with many.
+    /// The cost of a message with no identity providers and with many.
     Publish,
-    /// The time and the cost of a change over $CONTROL.
+    /// The latency and cost of a $CONTROL change.
     Control,
 }
 
@@ -87,7 +89,7 @@ pub fn main(args: &IdentityArgs) -> Result<()> {
     Ok(())
 }
 
-/// Brokers, and the folder that is removed after them.
+/// Brokers and their directory, which is removed after they stop.
 struct Cluster {
     brokers: Brokers,
     folder: tempfile::TempDir,
@@ -105,7 +107,7 @@ impl IdentityArgs {
     }
 
     fn cluster(&self, brokers: usize, tables: &str) -> Result<Cluster> {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let settings = ClusterSettings {
             program: self.program()?,
             folder: folder.path().to_owned(),
@@ -164,7 +166,7 @@ impl Requester {
         let message = Message::new(topic, payload, QoS::AtMostOnce);
         request::publish(self.0.version(), PacketId::MIN, message, self.0.output())?;
         let answer = tokio::time::timeout(ANSWERS_WITHIN, self.0.receive()).await;
-        match answer.with_context(|| format!("no answer to {topic}"))??.packet()? {
+        match answer.with_context(|| format!("no response to {topic}"))??.packet()? {
             Packet::Publish(answer) => Ok(String::from_utf8_lossy(answer.payload).into_owned()),
             other => Err(mqtt_client::Error::unexpected(&other).into()),
         }

@@ -1,4 +1,4 @@
-//! The cost of a message without sources, and with as many as a broker takes.
+//! Measures the cost of a message with no identity providers and with the maximum number.
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     let without = args.broker(&[], 0)?;
     let with = args.broker(&vec![served.source.clone(); SOURCES_MAX], 60)?;
     let mut rows = [
-        (0, "the cluster's own", &without, &without.brokers.login, Vec::new()),
-        (SOURCES_MAX, "the cluster's own", &with, &with.brokers.login, Vec::new()),
-        (SOURCES_MAX, "a source's", &with, &served.logins[0], Vec::new()),
+        (0, "built-in", &without, &without.brokers.login, Vec::new()),
+        (SOURCES_MAX, "built-in", &with, &with.brokers.login, Vec::new()),
+        (SOURCES_MAX, "external", &with, &served.logins[0], Vec::new()),
     ];
     for _ in 0..ROUNDS {
         for (_, _, cluster, login, costs) in &mut rows {
@@ -30,8 +30,8 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
         }
     }
     print_head(
-        &format!("A message of QoS 0 and 64 bytes between {PAIRS} pairs at one broker."),
-        &["sources", "user", "broker CPU-µs, median", "rounds"],
+        &format!("A 64-byte QoS 0 message between {PAIRS} pairs on one broker."),
+        &["providers", "user", "broker CPU-µs, median", "rounds"],
     );
     for (sources, user, _, _, costs) in rows {
         println!("| {sources} | {user} | {:.3} | {costs:.3?} |", median(&costs));

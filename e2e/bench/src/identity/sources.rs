@@ -1,4 +1,4 @@
-//! Real servers that know the users `device-0`, `device-1` and so on.
+//! Real identity providers, populated with the users `device-0`, `device-1` and so on.
 
 use std::any::Any;
 

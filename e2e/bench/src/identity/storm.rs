@@ -1,4 +1,4 @@
-//! Devices that connect at once against PostgreSQL, while another client exchanges messages.
+//! Measures a connection storm authenticated by PostgreSQL, and another client's latency during it.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,14 +25,14 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     let devices = args.devices;
     allow_connections(devices as usize)?;
     let Some((server, source)) = sources::postgres(devices + 1) else {
-        println!("The storm is left out: install PostgreSQL.");
+        println!("Skipping the storm: install PostgreSQL.");
         return Ok(());
     };
     let cluster = args.broker(&[source], 3_600)?;
     let (runtime, target) = (runtime()?, cluster.brokers.target(0, false, Version::V5)?);
     print_head(
         &format!(
-            "{devices} devices connect at once to one broker with PostgreSQL; hashes have one round."
+            "{devices} devices connect at once to one broker with PostgreSQL; hashes use one iteration."
         ),
         &[
             "devices",
@@ -45,9 +45,9 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
         ],
     );
     for (name, shared) in [
-        ("a user each, empty cache", None),
-        ("a user each, cached", None),
-        ("one user for all, empty cache", Some(devices)),
+        ("distinct users, empty cache", None),
+        ("distinct users, cached", None),
+        ("one shared user, empty cache", Some(devices)),
     ] {
         let (questions, failures) = (server.questions(), Cell::new(0));
         let device = |number| {
@@ -80,7 +80,7 @@ async fn connect(target: Target, number: u32, failures: &Cell<u64>) -> Result<Co
         let entered = target.connect(number as usize, Options::new(&client_id)).await;
         entered.inspect_err(|_| failures.set(failures.get() + 1))
     };
-    Ok(test_kit::within(ENDS_WITHIN).every(RETRY).until_async("a device gets in", enter).await?.0)
+    Ok(test_kit::within(ENDS_WITHIN).every(RETRY).until_async("a device connects", enter).await?.0)
 }
 
 /// Runs `storm` while a connected client on another thread sends messages to itself.

@@ -43,7 +43,8 @@ impl Counted {
     /// Instructions since the last call.
     pub(super) fn take_count(&self) -> Result<u64> {
         let pid = format!("--pid={}", self.id());
-        let output = Command::new("vgdb").args([&pid, "dump"]).output().context("start vgdb")?;
+        let output =
+            Command::new("vgdb").args([&pid, "dump"]).output().context("cannot start vgdb")?;
         ensure!(output.status.success(), "vgdb: {}", String::from_utf8_lossy(&output.stderr));
         let dumps = (1..).map(|number| self.path(&format!("count.{number}")));
         let last = dumps.take_while(|dump| dump.exists()).last().context("callgrind's dump")?;

@@ -1,5 +1,5 @@
-//! Instructions of the broker for one message or connection, counted by callgrind. They repeat
-//! on a shared machine, where times don't.
+//! `mqtt-bench instructions`: counts the broker's instructions per message or connection with
+//! callgrind. Unlike timings, the counts are reproducible on a shared machine.
 
 mod callgrind;
 mod views;
@@ -17,38 +17,41 @@ use callgrind::Counted;
 use work::{Traffic, Work};
 
 const ROWS: [(&str, Work); 5] = [
-    ("a message of QoS 0", Work::Messages { qos: QoS::AtMostOnce, is_durable: false }),
-    ("a message of QoS 1", Work::Messages { qos: QoS::AtLeastOnce, is_durable: false }),
-    ("a message of QoS 2", Work::Messages { qos: QoS::ExactlyOnce, is_durable: false }),
-    ("a durable message of QoS 1", Work::Messages { qos: QoS::AtLeastOnce, is_durable: true }),
+    ("a QoS 0 message", Work::Messages { qos: QoS::AtMostOnce, is_durable: false }),
+    ("a QoS 1 message", Work::Messages { qos: QoS::AtLeastOnce, is_durable: false }),
+    ("a QoS 2 message", Work::Messages { qos: QoS::ExactlyOnce, is_durable: false }),
+    ("a durable QoS 1 message", Work::Messages { qos: QoS::AtLeastOnce, is_durable: true }),
     ("a connection, opened and closed", Work::Connections),
 ];
 
-/// Counts the broker's instructions for a message and for a connection, with valgrind's callgrind.
+/// Counts the broker's instructions per message and per connection, with valgrind's callgrind.
 ///
-/// The broker has one worker and an ACL file. One client publishes 64 bytes to one subscriber over MQTT 5.0, 50 messages at a
-/// time. The count covers all the broker's threads, and leaves out the kernel.
+/// The broker has one worker and an ACL file. One client publishes 64 bytes to one subscriber over
+/// MQTT 5.0, 50 messages at a time. The count covers all broker threads, and excludes the kernel.
 #[derive(Clone, Debug, clap::Args)]
 pub struct InstructionsArgs {
-    /// The folder with mqtt-broker.
+    /// The directory with mqtt-broker.
     #[arg(long, default_value = "target/release")]
     binaries: PathBuf,
-    /// The folder with another mqtt-broker, to compare with. Its name heads the column.
+    /// Directory with a baseline mqtt-broker. The directory's name is the column heading.
     #[arg(long)]
     beside: Option<PathBuf>,
     /// Rounds of each row. A round is 50 messages, or five connections.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rounds: u32,
-    /// Counts a message of QoS 0 under the console's traces and its tree of topics instead, polls included.
+    /// Instead, measure a QoS 0 message with the console's traces and topic tree open, including
+    /// their polls.
     #[arg(long, conflicts_with = "beside")]
     views: bool,
-    /// Counts a message of QoS 0 without and with schemas instead: 1,000 on other topics, or one that checks it.
+    /// Instead, measure a QoS 0 message with and without schemas: 1,000 on other topics, or one
+    /// that validates it.
     #[arg(long, conflicts_with_all = ["beside", "views"])]
     schemas: bool,
-    /// Counts a message of QoS 0 without and with an extension instead: on other topics, or one that reads it.
+    /// Instead, measure a QoS 0 message with and without an extension: one on other topics, or one
+    /// that reads it.
     #[arg(long, conflicts_with_all = ["beside", "views", "schemas"])]
     extensions: bool,
-    /// Counts a message without and with a stream on other topics instead.
+    /// Instead, measure a message with and without a stream on other topics.
     #[arg(long, conflicts_with_all = ["beside", "views", "schemas", "extensions"])]
     streams: bool,
 }
@@ -58,7 +61,7 @@ pub struct InstructionsArgs {
 /// # Errors
 /// valgrind is missing, a broker doesn't start, or a message doesn't arrive.
 pub fn main(args: &InstructionsArgs) -> Result<()> {
-    let title = "Instructions of the broker (callgrind)";
+    let title = "Broker instructions (callgrind)";
     if args.schemas || args.extensions || args.streams {
         print_head(title, &["", "with", "without", "change"]);
         return match (args.schemas, args.extensions) {
@@ -102,7 +105,7 @@ fn count_schemas(args: &InstructionsArgs) -> Result<()> {
     let others = Sample::other_tables(1_000)?;
     for (name, traffic) in [
         ("1,000 schemas on other topics", Traffic::default()),
-        ("the same, and its route is not cached", Traffic::uncached()),
+        ("the same, with a route cache miss", Traffic::uncached()),
     ] {
         print(name, &others, "bench/s999/a", traffic, args.rounds).context(name)?;
     }
@@ -121,7 +124,7 @@ fn count_extensions(args: &InstructionsArgs) -> Result<()> {
     let (hooks, plain) = (guests::publish_and_deliver(), Traffic::default);
     for (name, module, topic, traffic) in [
         ("publish and deliver hooks on other topics", hooks.clone(), other, plain()),
-        ("the same, and its route is not cached", hooks, other, Traffic::uncached()),
+        ("the same, with a route cache miss", hooks, other, Traffic::uncached()),
         (guests::BY_WORDS, guests::by_words(), work::TOPIC, plain()),
         (guests::BY_BYTES, guests::by_bytes(), work::TOPIC, plain()),
     ] {
@@ -140,12 +143,12 @@ fn count_streams(args: &InstructionsArgs) -> Result<()> {
     let program = args.binaries.join("mqtt-broker");
     for ((name, work), traffic) in [
         (ROWS[0], Traffic::default()),
-        (("the same, and its route is not cached", ROWS[0].1), Traffic::uncached()),
+        (("the same, with a route cache miss", ROWS[0].1), Traffic::uncached()),
         (ROWS[3], Traffic::default()),
     ] {
         let without = count(&Counted::start(&program, "")?, work, traffic.clone(), args.rounds)?;
         let broker = Counted::start(&program, table)?;
-        crate::brokers::until("the stream stores", || {
+        crate::brokers::until("the stream is active", || {
             work::ensure_wanted(broker.address, "bench/other")
         })?;
         println!("{}", row(name, count(&broker, work, traffic, args.rounds)?, Some(without)));

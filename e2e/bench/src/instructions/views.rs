@@ -1,4 +1,4 @@
-//! What a message of QoS 0 costs while somebody looks at the console.
+//! Measures the cost of a QoS 0 message while the console's live views are open.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ pub(super) struct View {
     rounds_per_poll: u32,
 }
 
-const NOBODY: View = View { name: "nobody looks", path: None, field: None, rounds_per_poll: 200 };
+const NOBODY: View = View { name: "no live view", path: None, field: None, rounds_per_poll: 200 };
 const TRACE: View = View { path: Some(TRACES_POLL), field: Some(("topic", TOPIC)), ..NOBODY };
 
 pub(super) const ALL: [View; 5] = [
@@ -30,7 +30,7 @@ pub(super) const ALL: [View; 5] = [
     View { name: "a trace of another client", field: Some(("client_id", "another")), ..TRACE },
     View { name: "a trace of its topic that shows every message", rounds_per_poll: 10, ..TRACE },
     View { name: "a trace of its topic that shows one in twenty", ..TRACE },
-    View { name: "the tree of topics", path: Some(TOPICS_TREE), ..NOBODY },
+    View { name: "the topic tree", path: Some(TOPICS_TREE), ..NOBODY },
 ];
 
 impl View {

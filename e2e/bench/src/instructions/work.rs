@@ -1,5 +1,5 @@
-//! The traffic that is counted. Each round ends before the next begins, and is written at once, so
-//! the broker meets the same batches however slow it is.
+//! The workloads for instruction counts. Rounds do not overlap and each is sent in one write, so
+//! the broker processes the same batches regardless of its speed.
 
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
@@ -115,13 +115,13 @@ pub(crate) fn subscribed(address: SocketAddr, session: Session, qos: QoS) -> Res
 
 /// Fails unless a schema checks the topic: the figures would mean nothing.
 pub(crate) fn ensure_checked(address: SocketAddr, topic: &str) -> Result<()> {
-    ensure!(probe(address, topic)?.is_error(), "no schema checks {topic}");
+    ensure!(probe(address, topic)?.is_error(), "no schema validates {topic}");
     Ok(())
 }
 
 /// Fails if the broker answers that nobody wants the topic.
 pub(super) fn ensure_wanted(address: SocketAddr, topic: &str) -> Result<()> {
-    ensure!(probe(address, topic)? == ReasonCode::Success, "nobody wants {topic}");
+    ensure!(probe(address, topic)? == ReasonCode::Success, "no subscriber for {topic}");
     Ok(())
 }
 
@@ -149,7 +149,7 @@ fn visit(address: SocketAddr, number: u32) -> Result<()> {
     let mut connection = connect(address, &format!("visitor-{number}"), Session::Clean)?;
     connection.output().extend(request::DISCONNECT);
     connection.flush()?;
-    connection.stream().read_to_end(&mut Vec::new()).context("the broker closes").map(drop)
+    connection.stream().read_to_end(&mut Vec::new()).context("wait for the close").map(drop)
 }
 
 /// One round of messages, with all their acknowledgements. Returns how many they were.

@@ -1,4 +1,4 @@
-//! A bridge to Mosquitto: Dunlin's beside Mosquitto's own.
+//! Compares Dunlin's bridge with Mosquitto's, both with Mosquitto as the remote broker.
 
 use std::net::SocketAddr;
 
@@ -28,7 +28,7 @@ pub(super) fn run(args: &IntegrationsArgs) -> Result<()> {
     let medians = args.in_turn(&rows, |(_, keys)| measure(args, *keys))?;
     print_head(
         &format!(
-            "Over a bridge to a subscriber at Mosquitto: {} messages of QoS 1 and {PAYLOAD_BYTES} bytes, MQTT 5.0, {WINDOW} in flight.",
+            "Over a bridge to a subscriber on Mosquitto: {} QoS 1 messages of {PAYLOAD_BYTES} bytes, MQTT 5.0, {WINDOW} in flight.",
             args.messages
         ),
         &["bridge", "messages/s", "CPU-µs of the bridging broker"],

@@ -1,5 +1,5 @@
-//! The baseline: a consumer on rumqttc with a durable session. Like a rule, it writes batches and
-//! acknowledges a message when the target has it.
+//! The baseline for sinks: a rumqttc consumer with a persistent session. Like a rule, it writes
+//! batches and acknowledges a message once the target has stored it.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -52,7 +52,7 @@ impl Consumer {
         let consumer = Self { thread: std::thread::spawn(|| runtime()?.block_on(run)), stop };
         if is_ready.blocking_recv().is_err() {
             consumer.finish()?;
-            bail!("the consumer ended before it subscribed");
+            bail!("the consumer exited before it subscribed");
         }
         Ok(consumer)
     }

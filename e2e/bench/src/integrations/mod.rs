@@ -1,4 +1,4 @@
-//! The figures of rules, sinks and bridges.
+//! `mqtt-bench integrations`: benchmarks of rules, sinks and bridges.
 
 mod bridge;
 mod consumer;
@@ -25,10 +25,10 @@ const TOPIC: &str = "devices/pump-17/telemetry";
 /// The filter that rules and subscribers use for it.
 const FILTER: &str = "devices/+/telemetry";
 
-/// Measures rules that write to PostgreSQL and Kafka, a bridge, and what rules add to a message.
+/// Measures rules that write to PostgreSQL and Kafka, a bridge, and rule overhead per message.
 ///
-/// It starts its own brokers and servers on loopback, counts the messages at their target, and prints Markdown tables. A server
-/// that is not installed is left out.
+/// Starts its own brokers and servers on loopback, counts the messages at their target, and prints
+/// Markdown tables. Skips servers that are not installed.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench integrations
@@ -37,27 +37,27 @@ pub struct IntegrationsArgs {
     /// The parts to measure; default: all.
     #[arg(value_enum)]
     parts: Vec<Part>,
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
     /// Messages in a round. The consumer's session drops messages if it falls 65,535 behind.
     #[arg(long, default_value_t = 60_000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     messages: u32,
-    /// Rounds. The rows of a table take turns, and the median counts.
+    /// Rounds, alternating between a table's rows; the median is reported.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Mosquitto's program.
+    /// The Mosquitto binary.
     #[arg(long, default_value = "mosquitto", value_name = "PROGRAM")]
     mosquitto: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// From PUBLISH to a row, beside a consumer; and the memory of messages that wait.
+    /// From PUBLISH to a row, compared with a consumer; also the memory of queued messages.
     Postgresql,
-    /// From PUBLISH to a record, beside a consumer.
+    /// From PUBLISH to a record, compared with a consumer.
     Kafka,
-    /// A bridge, beside Mosquitto's.
+    /// A bridge, compared with Mosquitto's.
     Bridge,
     /// The cost of a message with 0, 1 and 100 rules.
     Rules,
@@ -83,7 +83,7 @@ pub fn main(args: &IntegrationsArgs) -> Result<()> {
 impl IntegrationsArgs {
     /// Starts a broker with these top-level `keys` and further `tables`.
     fn dunlin(&self, keys: &str, tables: &str) -> Result<Broker> {
-        let folder = tempfile::tempdir().context("make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let binaries = binaries(self.binaries.as_deref())?;
         let mut broker = Broker::new(&binaries, folder, keys, self.messages as usize);
         broker.append(tables);

@@ -1,4 +1,4 @@
-//! What 0, 1 and 100 rules cost: at rest, for other messages, and for their own.
+//! Measures the cost of 0, 1 and 100 rules: when idle, and for matching and other messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -85,5 +85,5 @@ fn not_matching(broker: &Broker) -> Result<f64> {
         topic: "devices".to_owned(),
     })?;
     ensure!(report.lost == 0, "{} messages were lost", report.lost);
-    Ok(report.broker.context("read the broker's CPU time")?.cpu_micros_per_message)
+    Ok(report.broker.context("cannot read the broker's CPU time")?.cpu_micros_per_message)
 }

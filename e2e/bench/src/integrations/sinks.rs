@@ -1,4 +1,4 @@
-//! From PUBLISH to PostgreSQL and to Kafka: a rule beside a consumer.
+//! Compares a rule with an external consumer, from PUBLISH to PostgreSQL and to Kafka.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -48,7 +48,7 @@ pub(super) fn kafka(args: &IntegrationsArgs) -> Result<()> {
         let number =
             |value: &String| serde_json::from_str(value).ok().map(|reading: Reading| reading.n);
         let distinct = BTreeSet::from_iter(kafka.read(&name, "%s").iter().filter_map(number)).len();
-        ensure!(distinct == args.messages as usize, "Kafka has only {distinct} different readings");
+        ensure!(distinct == args.messages as usize, "Kafka has only {distinct} distinct readings");
         Ok(figures)
     })
 }
@@ -58,11 +58,11 @@ fn compare(
     target: &str,
     measure: impl Fn(Way) -> Result<[f64; 3]>,
 ) -> Result<()> {
-    let rows = [("a rule", Way::Rule), ("a consumer on rumqttc", Way::Consumer)];
+    let rows = [("a rule", Way::Rule), ("a rumqttc consumer", Way::Consumer)];
     let medians = args.in_turn(&rows, |(_, way)| measure(*way))?;
     print_head(
         &format!(
-            "From PUBLISH to {target}: {} messages of QoS 1, queued on disk, in batches of {BATCH}.",
+            "From PUBLISH to {target}: {} QoS 1 messages, queued on disk, in batches of {BATCH}.",
             args.messages
         ),
         &["through", "messages/s", "broker CPU-µs", "consumer CPU-µs", "both"],
@@ -125,7 +125,7 @@ fn waiting(args: &IntegrationsArgs, link: &Proxy, table: &Place) -> Result<()> {
     link.heal();
     runtime()?.block_on(async { table.connect().await?.wait_for(args.messages).await })?;
     println!(
-        "\nWhile PostgreSQL is away, each of {} waiting messages adds {each} bytes of resident memory.",
+        "\nWhile PostgreSQL is down, each of {} queued messages adds {each} bytes of resident memory.",
         args.messages
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! PostgreSQL and Kafka, through the drivers that the broker's sinks use.
+//! PostgreSQL and Kafka clients, built on the drivers that the broker's sinks use.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Store {
                     items.push(Item { id: reading.n.try_into()?, row: 0, action: "a", request });
                 }
                 for outcome in sink.write(&items, false).await {
-                    ensure!(outcome == Outcome::Delivered, "Kafka took no record: {outcome:?}");
+                    ensure!(outcome == Outcome::Delivered, "cannot write to Kafka: {outcome:?}");
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! What brokers of a cluster tell each other of subscriptions: how soon many new filters of one are known by the others, and what a
-//! change costs all of them.
+//! `mqtt-bench interest`: how quickly new subscription filters propagate to peers, and the CPU time
+//! that a change costs all brokers.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -33,38 +33,41 @@ const MESSAGES_PER_WRITE: usize = 500;
 /// Brokers of the cluster that `--binaries` starts.
 const BROKERS: usize = 3;
 
-/// Subscribes to many filters at one broker of a cluster and publishes to each of them at the others.
+/// Measures subscription propagation: subscribes to many filters on one broker, and publishes to
+/// each on its peers.
 ///
-/// SUBACK leaves when the other brokers know the filters, so the time to the last one is the time until all are known; that it is true
-/// is shown by a message to each filter from each peer. Then filters are taken away and added again for some time. With --binaries a
-/// cluster of three is started here, and in the end one of the peers is killed and comes back: how soon it knows all filters again.
+/// SUBACK is sent once the peers have the filters, so the last SUBACK gives the propagation time. A
+/// message to each filter from each peer verifies this. Filters are then repeatedly removed and
+/// added. With --binaries, it starts a local three-broker cluster, and finally kills and restarts a
+/// peer to measure how quickly it receives all filters again.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench interest --binaries target/release
   mqtt-bench interest -p 18883 --ca ca.crt -u bench --peer 127.0.0.1:18884 --peer 127.0.0.1:18885 --pids 101,102,103
-  With `make run`: its log names the brokers' ports.")]
+  With `make run`, the log lists the brokers' ports.")]
 pub struct InterestArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Start a cluster of three on loopback, with mqtt-broker of this folder, and measure that.
+    /// Start and measure three brokers on loopback, using mqtt-broker from this directory.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["peer", "pids", "host", "port", "ca", "username"])]
     binaries: Option<PathBuf>,
-    /// Another broker of the cluster, as HOST:PORT; TLS and login are those of the first.
+    /// A peer broker, as HOST:PORT. Uses the first broker's TLS settings and credentials.
     #[arg(long, required_unless_present = "binaries")]
     peer: Vec<String>,
-    /// Process ids of all brokers, for the CPU time of a change.
+    /// Process IDs of all brokers, to measure the CPU time per change.
     #[arg(long, value_delimiter = ',')]
     pids: Vec<u32>,
-    /// How many Topic Filters, all of them different.
+    /// Number of distinct topic filters.
     #[arg(long, short = 'n', default_value_t = 100_000)]
     filters: usize,
-    /// Connections that share the filters out; default: one for each 1,000, a limit that brokers have.
+    /// Connections to spread the filters over; default: one per 1,000 filters, to stay within
+    /// broker limits.
     #[arg(long)]
     connections: Option<usize>,
-    /// Seconds for which filters are taken away and added again; 0 leaves it out.
+    /// Seconds to spend removing and adding filters; 0 skips this phase.
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Seconds until all filters may be known at most; more is an error.
+    /// Fail if propagation takes more than this many seconds.
     #[arg(long, value_name = "SECONDS")]
     known_max: Option<f64>,
     #[command(flatten)]
@@ -107,7 +110,7 @@ struct Bench {
 /// In words, with what to change.
 pub fn main(args: &InterestArgs) -> Result<()> {
     let filters = args.filters.max(1);
-    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut brokers = match &args.binaries {
         Some(binaries) => Some(start(binaries, folder.path())?),
         None => None,
@@ -140,9 +143,9 @@ pub fn main(args: &InterestArgs) -> Result<()> {
     let report = runtime()?.block_on(bench.run(last))?;
     args.output.print(&report)?;
     let missing = report.messages - report.arrived;
-    ensure!(missing == 0, "{missing} messages did not arrive: their filters were not known");
+    ensure!(missing == 0, "{missing} messages did not arrive: their filters had not propagated");
     let (seconds, most) = (report.known_seconds, args.known_max.unwrap_or(f64::INFINITY));
-    ensure!(seconds <= most, "{seconds:.2} s until all filters were known, more than {most}");
+    ensure!(seconds <= most, "propagation took {seconds:.2} s; the limit is {most}");
     Ok(())
 }
 
@@ -344,14 +347,14 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} filters of one broker known by {} others after {:.2} s\n  {} of {} messages from there arrived",
+            "{} filters propagated to {} peers in {:.2} s\n  {} of {} messages from the peers arrived",
             self.filters, self.peers, self.known_seconds, self.arrived, self.messages
         )?;
         if let Some(micros) = self.cpu_micros_per_filter {
             write!(f, "\n  all brokers   {micros:.1} CPU-us per filter")?;
         }
         if let Some(changes) = self.changes_per_second {
-            write!(f, "\n{changes:.0} filters taken away or added each second")?;
+            write!(f, "\n{changes:.0} filters removed or added per second")?;
         }
         if let Some(micros) = self.cpu_micros_per_change {
             write!(f, "\n  all brokers   {micros:.1} CPU-us per change")?;

@@ -1,4 +1,4 @@
-//! A broker that was killed and comes back: how soon the others have told it all filters.
+//! Measures how quickly a killed and restarted broker receives all its peers' filters.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ pub(super) fn measure(node: &mut Node, filters: usize) -> Result<Returned> {
         }
         ensure!(
             started.elapsed() < KNOWS_WITHIN,
-            "{} did not know {filters} filters, or was not ready, {KNOWS_WITHIN:?} after its start: {}",
+            "{} had not received {filters} filters, or was not ready, {KNOWS_WITHIN:?} after starting: {}",
             node.name,
             node.log.display()
         );
@@ -73,7 +73,8 @@ impl fmt::Display for Returned {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "a killed broker is linked {:.2} s after its start, and knows all filters {:.2} s later",
+            "a killed broker reaches its peers {:.2} s after restarting, and has all filters {:.2} \
+             s later",
             self.linked_seconds, self.known_seconds
         )
     }

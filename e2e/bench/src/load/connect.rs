@@ -1,4 +1,4 @@
-//! The connections of a group, opened and subscribed.
+//! Opens and subscribes the connections of one group of publishers and subscribers.
 
 use anyhow::{Context, Result, ensure};
 use mqtt_client::{Options, PacketId, Session, request};
@@ -76,12 +76,12 @@ pub(super) async fn open(settings: &Settings, place: Seat) -> Result<Opened> {
         let (version, qos) = (connection.version(), template.qos());
         request::subscribe(version, PacketId::MIN, &[&topic], qos, connection.output())?;
         let codes = connection.receive().await.and_then(|frame| frame.suback());
-        let codes = codes.with_context(|| format!("subscribe to {topic}"))?;
+        let codes = codes.with_context(|| format!("cannot subscribe to {topic}"))?;
         let reason = codes.iter().next().context("an empty SUBACK")?;
         let code = reason.as_u8();
         ensure!(
             !reason.is_error(),
-            "the broker refused to subscribe to {topic} with code {code:#04x}"
+            "the broker rejected the subscription to {topic} with code {code:#04x}"
         );
         ensure!(code == settings.qos, "the broker granted {topic} only QoS {code}");
     }

@@ -1,4 +1,4 @@
-//! A publisher and a subscriber that answer each other through a broker that only copies.
+//! Tests of a publisher and a subscriber, connected by a mock broker that copies packets.
 
 use std::cell::RefCell;
 

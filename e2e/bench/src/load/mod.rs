@@ -1,4 +1,4 @@
-//! Load: publishers and subscribers at full speed or at a rate, and what it costs the broker.
+//! `mqtt-bench load`: generates traffic at full speed or a fixed rate, and measures its cost.
 
 mod connect;
 mod pace;
@@ -37,11 +37,12 @@ use shared::{Phase, Shared};
 /// The largest window: brokers take 1,024 unacknowledged messages or more unless they say less.
 const WINDOW_MAX: i64 = 1000;
 
-/// Publishes and receives for some seconds, and reports messages per second, latency and, with --pid, what it cost the broker.
+/// Generates traffic, and reports throughput, latency and, with --pid, the broker's resource usage.
 ///
-/// Every publisher keeps a window of messages on their way: a message is done when all its subscribers have it. So the broker is
-/// as busy as it can be and drops nothing; a message that is lost all the same is counted. At full speed the latency is mostly
-/// waiting in the window: use --rate to see the latency of a broker that has room.
+/// Each publisher keeps a window of messages in flight. A message completes when all its
+/// subscribers have received it, which saturates the broker without causing drops. Any lost
+/// messages are counted. At full speed, latency is mostly queueing time in the window: use --rate
+/// to measure latency below saturation.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench load --pid $(pidof mosquitto)
@@ -52,38 +53,39 @@ const WINDOW_MAX: i64 = 1000;
 pub struct LoadArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// Who publishes to whom.
+    /// The traffic topology.
     #[arg(long, short = 't', value_enum, default_value = "pairs")]
     topology: Topology,
-    /// Publishers in all; default: 10 for pairs, 20 for fan-in, 1 for fan-out.
+    /// Total publishers; default: 10 for pairs, 20 for fan-in, 1 for fan-out.
     #[arg(long)]
     publishers: Option<usize>,
-    /// Subscribers in all; default: 10 for pairs, 1 for fan-in, 50 for fan-out.
+    /// Total subscribers; default: 10 for pairs, 1 for fan-in, 50 for fan-out.
     #[arg(long)]
     subscribers: Option<usize>,
     /// QoS of the messages and the subscriptions.
     #[arg(long, short = 'q', default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=2))]
     qos: u8,
-    /// Bytes of each payload, at least 20: time, number and publisher stand in it.
+    /// Payload size in bytes, at least 20 for the timestamp, sequence number and publisher.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(20..=16_777_216))]
     payload: u32,
-    /// Let the subscribers' sessions outlive their connections, so that QoS 1 and 2 are acknowledged only once they are kept.
+    /// Use persistent sessions for subscribers, so that QoS 1 and 2 messages are acknowledged only
+    /// once they are stored.
     #[arg(long)]
     durable: bool,
-    /// Messages that each publisher has on their way at most; default: up to 100, fewer when many or large ones go to one
-    /// subscriber.
+    /// Maximum in-flight messages per publisher; default: up to 100, fewer when one subscriber
+    /// receives many or large messages.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=WINDOW_MAX))]
     window: Option<u32>,
-    /// Seconds that are measured.
+    /// Duration of the measurement, in seconds.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
-    /// Seconds of traffic before.
+    /// Warm-up time before the measurement, in seconds.
     #[arg(long, default_value_t = 1.0)]
     warm_up: f64,
-    /// Messages published each second by all publishers together, instead of as many as possible.
+    /// Total messages published per second; default: unlimited.
     #[arg(long)]
     rate: Option<f64>,
-    /// Threads of the generator: more than 2 rarely help, and take the broker's cores.
+    /// Generator threads. More than 2 rarely help, and compete with the broker for cores.
     #[arg(long, default_value_t = 2)]
     threads: usize,
     /// The first level of the topics.
@@ -111,7 +113,7 @@ impl LoadArgs {
         )?;
         let (warm_up, length) = (duration(self.warm_up)?, duration(self.seconds)?);
         ensure!(!length.is_zero(), "--seconds must be above 0");
-        ensure!(!self.durable || self.qos > 0, "--durable needs --qos 1 or 2: QoS 0 is not kept");
+        ensure!(!self.durable || self.qos > 0, "--durable needs --qos 1 or 2: QoS 0 is not stored");
         ensure!(self.rate.is_none_or(|rate| rate > 0.0), "--rate must be above 0");
         Ok(Settings {
             target: self.target.target()?,
@@ -156,7 +158,7 @@ pub struct Settings {
     pub pids: Vec<u32>,
     /// The name of the plan.
     pub topology: Topology,
-    /// Who publishes to whom.
+    /// The traffic topology.
     pub plan: Plan,
     /// QoS of messages and subscriptions: 0, 1 or 2.
     pub qos: u8,
@@ -227,7 +229,7 @@ pub fn run(settings: &Settings) -> Result<Report> {
     shared.enter(Phase::Stop);
     let mut tally = Tally::new()?;
     for thread in threads {
-        let result = thread.join().map_err(|_| anyhow!("a thread of the generator panicked"))?;
+        let result = thread.join().map_err(|_| anyhow!("a generator thread panicked"))?;
         tally.add(&result?)?;
     }
     Report::new(settings, &measured?, &tally)
@@ -248,7 +250,7 @@ fn start(settings: &Settings, shared: &Shared) -> Result<Vec<JoinHandle<Result<T
     for _ in &threads {
         match readiness.recv() {
             Ok(ready) => ready?,
-            Err(_) => bail!("a thread of the generator ended before it was ready"),
+            Err(_) => bail!("a generator thread exited before it was ready"),
         }
     }
     for start in starts {

@@ -1,4 +1,4 @@
-//! How many messages are due by now at a given rate, dealt to the publishers in turn. Pure.
+//! Rate pacing: computes how many messages are due, and assigns them round-robin. Pure.
 
 use super::receiver::Windows;
 

@@ -1,4 +1,4 @@
-//! Who publishes to whom. Pure.
+//! Traffic topologies: the assignment of publishers to subscribers. Pure.
 
 use std::ops::Range;
 
@@ -6,15 +6,15 @@ use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use serde::Serialize;
 
-/// The shape of the traffic.
+/// The traffic topology.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Topology {
     /// Each publisher has a topic and a subscriber of its own.
     Pairs,
-    /// The publishers share out evenly among the subscribers: many to one.
+    /// Many to one: publishers are divided evenly among the subscribers.
     FanIn,
-    /// The subscribers share out evenly among the publishers: one to many.
+    /// One to many: subscribers are divided evenly among the publishers.
     FanOut,
 }
 
@@ -42,7 +42,10 @@ impl Plan {
     /// # Errors
     /// The numbers don't divide.
     pub fn new(topology: Topology, publishers: usize, subscribers: usize) -> Result<Self> {
-        ensure!(publishers > 0 && subscribers > 0, "--publishers and --subscribers start at 1");
+        ensure!(
+            publishers > 0 && subscribers > 0,
+            "--publishers and --subscribers must be positive"
+        );
         let (groups, many) = match topology {
             Topology::Pairs => {
                 ensure!(
@@ -56,7 +59,7 @@ impl Plan {
         };
         ensure!(
             many % groups == 0,
-            "{many} can't be shared out evenly among {groups}: choose a multiple of {groups}"
+            "cannot divide {many} evenly among {groups}: choose a multiple of {groups}"
         );
         Ok(Self { groups, publishers: publishers / groups, subscribers: subscribers / groups })
     }
@@ -106,7 +109,7 @@ mod tests {
         };
         assert!(refused(Topology::Pairs, 10, 9).contains("as many --publishers"));
         assert!(refused(Topology::FanIn, 20, 3).contains("multiple of 3"));
-        assert!(refused(Topology::FanOut, 0, 5).contains("start at 1"));
+        assert!(refused(Topology::FanOut, 0, 5).contains("must be positive"));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! One subscriber: counts, acknowledges, and frees the publishers' windows. Pure.
+//! A subscriber: counts and acknowledges messages, and frees slots in publishers' windows. Pure.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! What a load measured.
+//! The results of a load run.
 
 use std::fmt;
 
@@ -75,7 +75,7 @@ pub(crate) struct NothingDelivered {
 impl fmt::Display for NothingDelivered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topic = &self.topic;
-        write!(f, "no message was delivered: may this user publish to and receive {topic}/load/+?")
+        write!(f, "no message was delivered: check this user's ACLs for {topic}/load/+")
     }
 }
 
@@ -150,7 +150,7 @@ impl fmt::Display for Report {
             self.generator_cpu_micros_per_message
         )?;
         if self.lost > 0 {
-            write!(f, "\n  LOST          {} deliveries did not come", self.lost)?;
+            write!(f, "\n  LOST          {} deliveries", self.lost)?;
         }
         if self.duplicates > 0 {
             write!(f, "\n  duplicates    {}", self.duplicates)?;

@@ -1,4 +1,4 @@
-//! One publisher: fills its window, and answers the acknowledgements. Pure.
+//! A publisher: fills its in-flight window and handles acknowledgements. Pure.
 
 use anyhow::{Result, bail, ensure};
 use mqtt_client::{Ack, AckKind, Frame, Packet, PacketId, QoS};
@@ -59,7 +59,7 @@ impl Sender {
         check_accepted(ack)?;
         match (ack.kind, self.template.qos()) {
             (AckKind::PubAck, QoS::AtLeastOnce) | (AckKind::PubComp, QoS::ExactlyOnce) => {
-                ensure!(self.unacknowledged > 0, "an acknowledgement too many");
+                ensure!(self.unacknowledged > 0, "unexpected acknowledgement");
                 self.unacknowledged -= 1;
             }
             (AckKind::PubRec, QoS::ExactlyOnce) => {

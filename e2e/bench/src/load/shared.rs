@@ -1,4 +1,4 @@
-//! What the generator's threads share: the phase, the clock, the count. Written rarely, or once a batch.
+//! State shared by generator threads: phase, clock and count. Written at most once per batch.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};

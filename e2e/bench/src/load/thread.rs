@@ -1,4 +1,4 @@
-//! One thread of the generator: a current-thread runtime, whole groups of connections, no lock.
+//! A generator thread: a current-thread runtime that drives whole connection groups without locks.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

@@ -1,4 +1,4 @@
-//! A broker on its own that is killed and started again.
+//! A stand-alone broker that the benchmark kills and restarts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -42,9 +42,9 @@ impl Broker {
     pub(crate) fn start(&mut self) -> Result<()> {
         let _ = raise_open_files(OPEN_FILES);
         let (address, wait) = (self.address, within(STARTS_WITHIN).every(TRY_AGAIN));
-        let process = self.spawn().context("--binaries names the programs' folder")?;
+        let process = self.spawn().context("check the --binaries directory")?;
         let enter = |_: &Process| Client::connect(address, "queued-probe", false);
-        process.until(wait, "a client gets in", enter)?.disconnect()
+        process.until(wait, "a client connects", enter)?.disconnect()
     }
 
     /// Waits until it has no more to do.
@@ -57,12 +57,12 @@ impl Broker {
             if now.saturating_sub(before) < Duration::from_millis(60) {
                 return Ok(());
             }
-            ensure!(Instant::now() < deadline, "the broker is still at work after {within:?}");
+            ensure!(Instant::now() < deadline, "the broker is still busy after {within:?}");
             before = now;
         }
     }
 
-    /// Bytes of the files in a folder of its data directory, as the file system counts them.
+    /// The disk usage of a subdirectory of the data directory, as the file system reports it.
     pub(super) fn disk_bytes(&self, folder: &str) -> u64 {
         bytes_below(&self.path("data").join(folder))
     }

@@ -1,4 +1,4 @@
-//! A client that waits for what it asked for: MQTT 3.1.1 over a blocking socket.
+//! A synchronous MQTT 3.1.1 client over a blocking socket.
 
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
@@ -118,10 +118,10 @@ impl Client {
         for expected in 0..count as u64 {
             let packet = self.connection.receive()?.packet()?;
             let Packet::Publish(publish) = packet else { bail!(Error::unexpected(&packet)) };
-            let number = Stamp::read(publish.payload).context("not a message of ours")?.sequence;
+            let number = Stamp::read(publish.payload).context("unexpected payload")?.sequence;
             let found = publish.payload.len();
             if number != expected {
-                bail!("message {number} came where {expected} was due");
+                bail!("expected message {expected}, received {number}");
             }
             ensure!(found == bytes.max(Stamp::BYTES), "message {number} has {found} bytes");
             if let Some(ack) = Ack::for_publish(publish.qos, publish.packet_id) {
@@ -137,7 +137,7 @@ impl Client {
         // Until the broker has closed the connection too: then the session is left.
         let mut rest = Vec::new();
         let _ = self.connection.stream().read_to_end(&mut rest);
-        ensure!(rest.is_empty(), "{} bytes more came than were due", rest.len());
+        ensure!(rest.is_empty(), "received {} unexpected bytes", rest.len());
         Ok(())
     }
 }

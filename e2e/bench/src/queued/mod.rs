@@ -1,5 +1,5 @@
-//! Messages that wait for sessions whose clients are away: what they take of memory and disk, and how soon a broker that was
-//! killed serves again.
+//! `mqtt-bench queued`: the memory and disk usage of messages queued for offline sessions, and the
+//! recovery time after the broker is killed.
 
 pub(crate) mod broker;
 pub(crate) mod client;
@@ -22,41 +22,41 @@ const CONNECTING: usize = 32;
 /// How long the broker's files may take to become steady.
 const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
-/// Starts a broker, queues messages for sessions whose clients are away, kills the broker, starts it again, and fetches some of
-/// the messages.
+/// Starts a broker, queues messages for offline sessions, kills and restarts the broker, and
+/// fetches some of the messages.
 ///
-/// Every session has messages of its own, all of them different, of QoS 1. What is fetched is checked: all messages, each once, in
-/// their order.
+/// Each session has its own distinct QoS 1 messages. Fetched queues are checked for loss,
+/// duplicates and order.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench queued --sessions 10000 --messages 1000000 --size 512
   mqtt-bench queued --sessions 100 --messages 10000 --drain 100 --output json")]
 pub struct QueuedArgs {
-    /// Sessions whose clients are away.
+    /// Number of offline sessions.
     #[arg(long, default_value_t = 10_000)]
     sessions: usize,
-    /// Messages in all.
+    /// Total number of messages.
     #[arg(long, short = 'n', default_value_t = 1_000_000)]
     messages: usize,
-    /// Bytes of a payload.
+    /// Payload size in bytes.
     #[arg(long, default_value_t = 512)]
     size: usize,
-    /// Sessions that fetch their messages after the start.
+    /// Sessions that fetch their messages after the restart.
     #[arg(long, default_value_t = 200)]
     drain: usize,
-    /// The folder with mqtt-broker; default: this program's own.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long)]
     binaries: Option<PathBuf>,
-    /// Where the broker keeps its data for the while; default: the system's folder for temporary files.
+    /// Directory for the broker's data during the run; default: the temporary directory.
     #[arg(long)]
     folder: Option<PathBuf>,
-    /// Lines for the broker's configuration, in front of all others.
+    /// Lines to prepend to the broker's configuration.
     #[arg(long, default_value = "")]
     configuration: String,
-    /// Bytes that the broker may have in memory at most; more is an error.
+    /// Fail if the broker's resident memory exceeds this many bytes.
     #[arg(long, value_name = "BYTES")]
     resident_max: Option<u64>,
-    /// Seconds that the restart may take at most; more is an error.
+    /// Fail if the restart takes more than this many seconds.
     #[arg(long, value_name = "SECONDS")]
     restart_max: Option<f64>,
     #[command(flatten)]
@@ -70,7 +70,7 @@ pub struct Report {
     pub sessions: usize,
     /// Messages that were acknowledged.
     pub messages: usize,
-    /// Bytes of a payload.
+    /// Payload size in bytes.
     pub size: usize,
     /// Messages queued each second.
     pub queued_per_second: f64,
@@ -107,20 +107,23 @@ pub fn main(args: &QueuedArgs) -> Result<()> {
     let most = args.resident_max.unwrap_or(u64::MAX);
     ensure!(resident <= most, "{resident} bytes resident, more than {most}");
     let most = args.restart_max.unwrap_or(f64::INFINITY);
-    ensure!(seconds <= most, "{seconds:.2} s until the broker served again, more than {most}");
+    ensure!(seconds <= most, "the restart took {seconds:.2} s; the limit is {most}");
     Ok(())
 }
 
 /// Runs the measurement to its end.
 pub(crate) fn run(args: &QueuedArgs) -> Result<Report> {
-    ensure!(args.sessions > 0 && args.messages >= args.sessions, "give each session a message");
+    ensure!(
+        args.sessions > 0 && args.messages >= args.sessions,
+        "--sessions must be between 1 and --messages"
+    );
     let per_session = args.messages / args.sessions;
     let binaries = crate::process::binaries(args.binaries.as_deref())?;
     let folder = match &args.folder {
         Some(folder) => tempfile::tempdir_in(folder),
         None => tempfile::tempdir(),
     };
-    let folder = folder.context("make a folder for the broker")?;
+    let folder = folder.context("cannot create the broker's directory")?;
     let mut broker = Broker::new(&binaries, folder, &args.configuration, per_session);
     broker.start()?;
     let started = usage(broker.id())?.resident_bytes;
@@ -216,15 +219,15 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let Self { sessions, messages, size, .. } = self;
-        writeln!(f, "{messages} messages of {size} bytes for {sessions} sessions that are away")?;
+        writeln!(f, "{messages} messages of {size} bytes for {sessions} offline sessions")?;
         writeln!(f, "queued              {:>10.0} /s", self.queued_per_second)?;
         writeln!(f, "memory, no messages {:>10.1} MiB", mebibytes(self.resident_bytes_empty))?;
-        writeln!(f, "memory, all of them {:>10.1} MiB", mebibytes(self.resident_bytes))?;
-        writeln!(f, "memory, at most     {:>10.1} MiB", mebibytes(self.resident_bytes_peak))?;
+        writeln!(f, "memory, all queued  {:>10.1} MiB", mebibytes(self.resident_bytes))?;
+        writeln!(f, "memory, peak        {:>10.1} MiB", mebibytes(self.resident_bytes_peak))?;
         writeln!(f, "disk                {:>10.1} MiB", mebibytes(self.disk_bytes))?;
-        writeln!(f, "of it spilled       {:>10.1} MiB", mebibytes(self.spilled_bytes))?;
-        writeln!(f, "killed, serves after{:>10.2} s", self.restart_seconds)?;
-        writeln!(f, "memory then         {:>10.1} MiB", mebibytes(self.resident_bytes_restarted))?;
+        writeln!(f, "disk, segment files {:>10.1} MiB", mebibytes(self.spilled_bytes))?;
+        writeln!(f, "restart after kill  {:>10.2} s", self.restart_seconds)?;
+        writeln!(f, "memory after restart{:>10.1} MiB", mebibytes(self.resident_bytes_restarted))?;
         write!(f, "fetched {} in order {:>10.0} /s", self.drained, self.drained_per_second)
     }
 }

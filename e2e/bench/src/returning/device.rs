@@ -1,4 +1,4 @@
-//! What a device that comes back says and waits for. Pure.
+//! The packets that a reconnecting device sends and expects. Pure.
 
 use anyhow::{Context, Result, ensure};
 use mqtt_client::{Ack, Error, Frame, Packet, PacketId, ProtocolVersion, QoS, request};

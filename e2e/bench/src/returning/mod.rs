@@ -1,4 +1,4 @@
-//! Devices that come back to their kept sessions: what a broker pays for one, and how many it lets in each second.
+//! `mqtt-bench returning`: the CPU cost and rate of devices resuming persistent sessions.
 
 mod device;
 
@@ -31,10 +31,10 @@ const KEPT: Session = Session::Resumed { seconds: 3600 };
 /// Messages on their way to the broker at a time.
 const WINDOW: usize = 100;
 
-/// Makes sessions that are kept, has their devices come back, and reports what each of them cost.
+/// Creates persistent sessions, reconnects their devices, and reports the cost per device.
 ///
-/// A device connects to the session that it left, subscribes again to its topic with QoS 1, and goes. A message has waited for
-/// every second one; every second one ends with DISCONNECT, the others lose their sockets.
+/// Each device resumes its session, resubscribes to its topic at QoS 1, and disconnects. Half of
+/// the devices have a queued message. Half send DISCONNECT, and the others just close the socket.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench returning --pid $(pidof mosquitto)
@@ -42,13 +42,13 @@ const WINDOW: usize = 100;
 pub struct ReturningArgs {
     #[command(flatten)]
     target: TargetArgs,
-    /// How many devices.
+    /// Number of devices.
     #[arg(long, short = 'n', default_value_t = 10_000)]
     devices: usize,
-    /// Devices that come back at a time.
+    /// Devices that reconnect concurrently.
     #[arg(long, default_value_t = AT_ONCE)]
     at_once: usize,
-    /// How often all of them come back; the median counts.
+    /// Number of reconnect rounds; the median is reported.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
     #[command(flatten)]
@@ -94,7 +94,7 @@ pub struct Settings {
     pub targets: Vec<Target>,
     /// Their process ids, when they run on this machine.
     pub pids: Vec<u32>,
-    /// How many devices.
+    /// Number of devices.
     pub devices: usize,
     /// Devices that come back at a time, at least 1.
     pub at_once: usize,
@@ -131,11 +131,11 @@ impl Fleet {
     /// # Errors
     /// The limit of open files is too low, or a broker refused a device.
     pub fn new(settings: Settings) -> Result<Self> {
-        ensure!(!settings.targets.is_empty(), "devices need a broker to come back to");
+        ensure!(!settings.targets.is_empty(), "at least one broker is required");
         allow_connections(settings.at_once)?;
         let runtime = runtime()?;
         let mut fleet = Self { settings, runtime, connections: 0, visits: 0 };
-        fleet.visit(false).context("make the sessions")?;
+        fleet.visit(false).context("cannot create the sessions")?;
         Ok(fleet)
     }
 
@@ -161,7 +161,7 @@ impl Fleet {
 
     /// Publishes a message for every second device. Gives [`Self::brokers_cpu`] after that.
     pub(crate) fn leave_messages(&mut self) -> Result<Duration> {
-        self.runtime.block_on(self.publish()).context("publish to the devices that are away")?;
+        self.runtime.block_on(self.publish()).context("cannot publish to offline devices")?;
         self.connections += 1;
         self.brokers_cpu()
     }
@@ -259,7 +259,7 @@ const fn says_goodbye(device: usize) -> bool {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { devices, devices_per_second, .. } = self;
-        write!(f, "{devices} devices came back, {devices_per_second:.0} each second")?;
+        write!(f, "{devices} devices reconnected, {devices_per_second:.0} per second")?;
         if let Some(micros) = self.cpu_micros_per_device {
             write!(f, "\n  broker        {micros:.1} CPU-us per device")?;
         }

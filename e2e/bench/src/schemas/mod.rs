@@ -1,4 +1,4 @@
-//! What a schema's check costs in the broker, beside a consumer that validates.
+//! `mqtt-bench schemas`: the cost of schema validation in the broker and in a consumer.
 
 pub(crate) mod sample;
 
@@ -17,19 +17,20 @@ use crate::queued::broker::Broker;
 use crate::tally::median;
 use sample::{Sample, Validator};
 
-/// Measures the CPU time that a schema adds to a message, beside a consumer that validates it.
+/// Compares the CPU time of schema validation in the broker and in a consumer.
 ///
-/// One client publishes at QoS 0 to one consumer, through a broker with one worker. Either the broker checks each message, or the
-/// consumer does with the same library. It starts its own brokers on loopback, and prints a Markdown table.
+/// One client publishes at QoS 0 to one consumer, through a broker with one worker. Either the
+/// broker or the consumer validates each message, with the same library. Starts its own brokers on
+/// loopback, and prints a Markdown table.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SchemasArgs {
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// The length of one measurement.
+    /// Seconds per measurement.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u64).range(1..=600))]
     seconds: u64,
-    /// Rounds. Broker and consumer take turns at checking, and the median counts.
+    /// Rounds, alternating between broker and consumer validation; the median is reported.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     rounds: u32,
 }
@@ -41,7 +42,7 @@ pub struct SchemasArgs {
 pub fn main(args: &SchemasArgs) -> Result<()> {
     let columns =
         ["", "broker", "with the schema", "added", "consumer", "with validation", "added"];
-    print_head("CPU-µs for a message of QoS 0", &columns);
+    print_head("CPU-µs per QoS 0 message", &columns);
     for sample in Sample::ALL {
         let round = |_| -> Result<[f64; 6]> {
             let [broker, validating] = measure(args, sample, Some(sample.validator()?))?;
@@ -60,7 +61,7 @@ pub fn main(args: &SchemasArgs) -> Result<()> {
 
 /// The CPU-µs of the broker and of the consumer for one message. Without a `validator`, the broker checks.
 fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> Result<[f64; 2]> {
-    let folder = tempfile::tempdir().context("make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let binaries = binaries(args.binaries.as_deref())?;
     let mut broker = Broker::new(&binaries, folder, "workers = 1", 0);
     if validator.is_none() {
@@ -79,7 +80,7 @@ fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> 
     let consuming = std::thread::spawn(move || -> Result<Duration> {
         for _ in rounds.into_iter().flat_map(|messages| 0..messages) {
             let Packet::Publish(publish) = consumer.receive()?.packet()? else {
-                bail!("the consumer got a packet that is no PUBLISH");
+                bail!("the consumer expected a PUBLISH");
             };
             let is_valid = validator.as_ref().is_none_or(|is_valid| is_valid(publish.payload));
             ensure!(is_valid, "the consumer got an invalid message");
@@ -95,7 +96,7 @@ fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> 
         }
     }
     drop(announce);
-    let Ok(consumed) = consuming.join() else { bail!("the consumer has panicked") };
+    let Ok(consumed) = consuming.join() else { bail!("the consumer panicked") };
     let spent = [usage(pid)?.cpu.saturating_sub(before), consumed?];
     Ok(spent.map(|cpu| cpu.as_secs_f64() * 1e6 / messages))
 }

@@ -105,7 +105,7 @@ impl Sample {
         let file = protox::file::File::from_source("reading.proto", PROTO)?;
         let mut pool = DescriptorPool::new();
         pool.add_file_descriptor_proto(file.file_descriptor_proto().clone())?;
-        let reading = pool.get_message_by_name("Reading").context("find the message")?;
+        let reading = pool.get_message_by_name("Reading").context("cannot find the message")?;
         Ok(Box::new(move |payload| {
             let decoded = DynamicMessage::decode(reading.clone(), payload);
             decoded.is_ok_and(|message| message.unknown_fields().next().is_none())

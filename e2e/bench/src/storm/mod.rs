@@ -1,4 +1,4 @@
-//! A fleet that comes back over TLS at one moment, to this broker and to Mosquitto in turn.
+//! `mqtt-bench storm`: a TLS reconnect storm, against Dunlin and then Mosquitto.
 
 mod round;
 
@@ -18,25 +18,26 @@ use crate::process::{allow_connections, binaries};
 use crate::target::{Target, Tls, Version};
 use round::{COLUMNS, Round};
 
-/// Connects a fleet over TLS at one moment, to this broker and to Mosquitto, and prints a table.
+/// Runs a TLS connection storm against Dunlin and Mosquitto, and prints a table.
 ///
-/// Each fleet comes twice: with full handshakes, and then with its session tickets. Both brokers start on loopback from the
-/// same mosquitto.conf, with the same certificate. A client that is connected already sends messages to itself meanwhile.
+/// Each fleet connects twice: with full handshakes, and then with session tickets. Both brokers
+/// start on loopback from the same mosquitto.conf, with the same certificate. Meanwhile, an already
+/// connected client sends messages to itself.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "Examples:
   mqtt-bench storm
   mqtt-bench storm --devices 1000 --seconds 60")]
 pub struct StormArgs {
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// Mosquitto's program. If it is not installed, it is left out.
+    /// The Mosquitto binary. Skipped if not installed.
     #[arg(long, default_value = "mosquitto", value_name = "FILE")]
     mosquitto: PathBuf,
     /// Devices in the storm.
     #[arg(long, short = 'n', default_value_t = 10_000, value_parser = value_parser!(u32).range(1..))]
     devices: u32,
-    /// A storm ends after this time, whoever is not connected yet.
+    /// Time limit for a storm in seconds, even if some devices have not connected.
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..=3_600))]
     seconds: u64,
 }
@@ -48,13 +49,13 @@ pub struct StormArgs {
 pub fn main(args: &StormArgs) -> Result<()> {
     // The brokers inherit the limit, and Dunlin keeps 512 files for itself.
     allow_connections(args.devices as usize + 1_024)?;
-    let folder = tempfile::tempdir().context("make a folder for the brokers")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let files = Pki::new(folder.path(), 0);
     files.write_leaf("device", &LeafRequest::client("device", Duration::from_secs(86_400)));
     let mut programs = vec![("Dunlin", binaries(args.binaries.as_deref())?.join("mqtt-broker"))];
     match is_installed(&args.mosquitto) {
         true => programs.push(("Mosquitto", args.mosquitto.clone())),
-        false => println!("Mosquitto is left out: install it, or name it with --mosquitto.\n"),
+        false => println!("Skipping Mosquitto: install it, or set --mosquitto.\n"),
     }
     let title = format!("{} devices connect at once over TLS 1.3, with P-256 keys.", args.devices);
     print_head(&title, &COLUMNS);

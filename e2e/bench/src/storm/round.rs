@@ -1,4 +1,4 @@
-//! One storm at one broker.
+//! Runs one connection storm against one broker.
 
 use std::cell::Cell;
 use std::fmt;
@@ -27,7 +27,7 @@ pub(super) const COLUMNS: [&str; 11] = [
     "connected",
     "resumed",
     "failed attempts",
-    "handshakes a second",
+    "handshakes/s",
     "broker's CPU-us each",
     "generator's",
     "another client's round trip, ms: p50",

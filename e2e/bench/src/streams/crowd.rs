@@ -1,4 +1,4 @@
-//! Live traffic beside many readers that begin at the first message.
+//! Measures live traffic while many readers replay a stream from its start.
 
 use std::time::{Duration, Instant};
 
@@ -45,7 +45,7 @@ pub(super) fn measure(dunlin: &Dunlin, readers: u16) -> Result<()> {
     })?;
     let [all, least] = [counts.iter().sum(), counts.iter().copied().min().unwrap_or(0)]
         .map(|messages: u64| messages / WATCH.as_secs());
-    println!("| replay to {readers} readers | {all} a second, {least} to the slowest |");
+    println!("| replay to {readers} readers | {all} per second, {least} to the slowest |");
     Ok(())
 }
 
@@ -66,7 +66,7 @@ fn print_latencies(publisher: &mut Client, subscriber: &mut Client, readers: u16
     for (what, tally) in ["a live message", "the stream's PUBACK"].into_iter().zip(tallies) {
         let latency = tally.latency();
         let (middle, high) = (latency.p50 / 1e3, latency.p99 / 1e3);
-        println!("| {what} beside {readers} readers | {middle:.2} ms, p99 {high:.2} ms |");
+        println!("| {what} with {readers} readers | {middle:.2} ms, p99 {high:.2} ms |");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The broker's side. It is written to with QoS 1, and read with QoS 0 over MQTT 5.0.
+//! The stream benchmark's Dunlin driver. It writes at QoS 1, and reads at QoS 0 over MQTT 5.0.
 
 use std::future::poll_fn;
 use std::time::{Duration, Instant};
@@ -68,13 +68,13 @@ pub(super) async fn count(reader: &mut Connection) -> Result<u32> {
             }
         })
     });
-    timeout(DEADLINE, read).await.context("no more messages come")??;
+    timeout(DEADLINE, read).await.context("the replay timed out")??;
     Ok(messages)
 }
 
 impl Store for Dunlin {
     fn pid(&self) -> Result<u32> {
-        self.pid.context("the broker does not run")
+        self.pid.context("the broker is not running")
     }
 
     fn write(&self, messages: u32) -> Result<()> {
@@ -89,7 +89,7 @@ impl Store for Dunlin {
             while read < messages {
                 read += count(&mut reader).await?;
             }
-            ensure!(read == messages, "{read} messages came instead of {messages}");
+            ensure!(read == messages, "expected {messages} messages, received {read}");
             Ok(())
         })
     }

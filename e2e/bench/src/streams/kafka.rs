@@ -1,4 +1,4 @@
-//! Kafka's side. `kcat` writes and reads, in librdkafka's batches of up to 1 MB.
+//! The stream benchmark's Kafka driver: `kcat`, with librdkafka's batches of up to 1 MB.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -33,7 +33,7 @@ fn kcat(kafka: &Kafka, arguments: &str) -> Command {
 
 impl Store for Kafka {
     fn pid(&self) -> Result<u32> {
-        self.server.pid().context("Kafka does not run")
+        self.server.pid().context("Kafka is not running")
     }
 
     fn write(&self, messages: u32) -> Result<()> {
@@ -61,7 +61,7 @@ impl Store for Kafka {
         // Two bare requests: the start of kcat would take longer than Kafka does.
         let (admin, started) = (KafkaAdmin(self.server.address()), Instant::now());
         let bytes = admin.fetch_from(NAME, time.as_millisecond());
-        ensure!(bytes > Some(PAYLOAD_BYTES), "no record from {time} on: raise --messages");
+        ensure!(bytes > Some(PAYLOAD_BYTES), "no record since {time}: raise --messages");
         Ok(started.elapsed())
     }
 }

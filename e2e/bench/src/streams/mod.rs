@@ -1,4 +1,4 @@
-//! A stream beside a Kafka topic: writing, replay, a start at a time, and memory.
+//! `mqtt-bench streams`: compares a stream with a Kafka topic on writes, replay, seeks and memory.
 
 mod crowd;
 mod dunlin;
@@ -23,22 +23,23 @@ const NAME: &str = "bench";
 /// Starts at different times, for each length.
 const STARTS: u32 = 20;
 
-/// Measures a stream on one broker, beside a topic with one partition on one Kafka server.
+/// Compares a stream on one broker with a single-partition topic on one Kafka server.
 ///
-/// One client writes messages of 256 bytes, and one reads them again. The servers run on loopback, one after the other. Each
-/// needs about 350 bytes for a message in the temporary folder. Kafka is left out without Java, kcat and `make test-tools`.
+/// One client writes 256-byte messages, and another reads them back. The servers run on loopback,
+/// one after the other. Each needs about 350 bytes per message in the temporary directory. Kafka is
+/// skipped without Java, kcat and `make test-tools`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StreamsArgs {
     /// The servers to measure; default: all.
     #[arg(value_enum)]
     parts: Vec<Part>,
-    /// The folder with mqtt-broker; default: that of this program.
+    /// Directory with mqtt-broker; default: this binary's directory.
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
-    /// Messages in the end. The first tenth warms the server up, and is the shorter length.
+    /// Total messages. The first tenth warms the server up, and is measured as the short stream.
     #[arg(long, default_value_t = 10_000_000, value_parser = value_parser!(u32).range(10_000..))]
     messages: u32,
-    /// Readers that begin at the first message, beside live traffic.
+    /// Readers that replay from the first message during live traffic.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u16).range(1..))]
     readers: u16,
     /// The broker's workers; 0: one for each core.
@@ -48,9 +49,9 @@ pub struct StreamsArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// This broker. It syncs its log before each PUBACK.
+    /// Dunlin, which syncs its Raft log before each PUBACK.
     Dunlin,
-    /// Kafka as it comes. It acknowledges from the page cache.
+    /// Kafka with default settings. It acknowledges from the page cache.
     Kafka,
     /// Kafka that syncs each batch before it acknowledges.
     KafkaSynced,
@@ -100,7 +101,7 @@ fn measure(store: &impl Store, messages: u32) -> Result<()> {
         let wait = |n| Ok(store.first_from(since + step * n)?.as_secs_f64() * 1e3);
         let waits = (0..STARTS).map(wait).collect::<Result<Vec<_>>>()?;
         let (middle, most) = (median(&waits), waits.iter().copied().fold(0.0, f64::max));
-        println!("| the first from a time, of {length} | {middle:.1} ms, at most {most:.1} ms |");
+        println!("| seek by time in {length} | {middle:.1} ms, at most {most:.1} ms |");
         print_rate(&format!("replay of {length}"), timed(pid, length, || store.replay(length))?);
         print_memory(&format!("after that, with {length}"), pid)?;
     }
@@ -108,7 +109,7 @@ fn measure(store: &impl Store, messages: u32) -> Result<()> {
 }
 
 fn print_rate(what: &str, [rate, micros]: [f64; 2]) {
-    println!("| {what} | {rate:.0} a second, {micros:.2} µs of the server's CPU each |");
+    println!("| {what} | {rate:.0} per second, {micros:.2} µs of server CPU each |");
 }
 
 fn print_memory(when: &str, pid: u32) -> Result<()> {

@@ -1,4 +1,4 @@
-//! A broker of a hundred lines: exact topics, a thread for each connection, packets copied as they are.
+//! A minimal mock broker: exact topic matches, a thread per connection, packets copied unchanged.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};

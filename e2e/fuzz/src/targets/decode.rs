@@ -1,7 +1,7 @@
-//! Bytes -> packets -> bytes.
+//! Fuzzes the MQTT codec with a decode and encode round trip.
 //!
-//! The first byte chooses who sends and in which version, and whether the rest is a packet as it
-//! stands or one whose remaining length is to be put in.
+//! The first byte selects the sender, the protocol version, and whether the rest is a complete
+//! packet or needs its Remaining Length inserted.
 
 use broker_core::codec::{DecodeLimits, Decoded, Packet, Sender, decode, encode, packet_bytes};
 use broker_core::types::ProtocolVersion;

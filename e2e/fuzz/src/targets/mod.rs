@@ -1,4 +1,4 @@
-//! The targets: what is tried, and what must hold of it.
+//! The fuzz targets and the properties that they check.
 
 mod chain;
 mod decode;

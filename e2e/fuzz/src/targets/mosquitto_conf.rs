@@ -1,6 +1,6 @@
-//! mosquitto.conf and the files beside it: what is taken means something, what is refused is named
-//! with its file and line. Lines `%%` part the input into the main file, an included one, a password
-//! file and an ACL file.
+//! Fuzzes the parsers of mosquitto.conf and related files. Accepted input must be usable, and
+//! errors must report a file and line. `%%` lines split the input into the main file, an included
+//! file, a password file and an ACL file.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;

@@ -1,8 +1,9 @@
-//! Rules on large payloads: whatever they do, they stay within the memory that `docs/reference/rule-sql.md` names.
-//! Under `make fuzz` they must also stay within the CPU time that their steps stand for.
+//! Fuzzes rule SQL on large payloads. A rule must stay within the memory limit in
+//! `docs/reference/rule-sql.md` and, under `make fuzz`, within the CPU time that its metered steps
+//! represent.
 //!
-//! An input has four lines. The first is a statement, or bytes that choose one. The others are the start,
-//! the repeated part and the end of the payload.
+//! An input has four lines. The first is a statement, or bytes that generate one. The others are
+//! the start, the repeated part and the end of the payload.
 
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! The four formats of schemas. No payload and no definition makes them panic or take more memory than
-//! their meter has. Checking, decoding and encoding agree.
+//! Fuzzes the four schema formats. No payload or definition may cause a panic or exceed the metered
+//! memory limit. Validation, decoding and encoding must agree.
 //!
-//! An input that starts with `=` is a definition, and one with `#` is a descriptor set. Any other is a
-//! byte that chooses a topic, and a payload for the format's own definition.
+//! An input that starts with `=` is a definition, and one with `#` is a descriptor set. Any other
+//! is a byte that selects a topic, and a payload for the format's built-in definition.
 
 use std::sync::{Arc, LazyLock};
 

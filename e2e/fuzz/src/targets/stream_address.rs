@@ -1,4 +1,4 @@
-//! The filter of a stream's reader. Rights are checked on its parts, so they must be the whole text.
+//! Fuzzes stream reader filters. ACLs apply to the parsed parts, so these must cover all the text.
 
 use broker_config::stream_address::{Start, StreamAddress};
 

@@ -1,5 +1,5 @@
-//! Topic Filters and Topic Names: which are valid, and which match, against a naive reading of
-//! sections 4.7 and 4.8. The input's last line is a Topic Name, those before are filters.
+//! Fuzzes topic validation and matching against a naive implementation of sections 4.7 and 4.8. The
+//! input's last line is a Topic Name, and the others are Topic Filters.
 
 use std::collections::BTreeSet;
 

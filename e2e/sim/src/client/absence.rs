@@ -1,4 +1,4 @@
-//! How long a client was away, and what its session must have come to meanwhile.
+//! Tracks how long a client was offline, and whether its session must have expired.
 
 use std::time::Duration;
 

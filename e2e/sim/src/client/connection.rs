@@ -1,4 +1,4 @@
-//! A client's Network Connection.
+//! A simulated client's network connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Clients of the schemas' topics: devices that use every entry that a client has, and their subscriber.
+//! Clients for schema validation: devices that publish by every available path, and a subscriber.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! A client with a durable session that asks for a new one at one broker, does not wait for the
-//! answer, and begins again at another.
+//! A client that requests a new durable session on one broker, and starts again on another without
+//! waiting for the response.
 
 use std::sync::Arc;
 use std::time::Duration;

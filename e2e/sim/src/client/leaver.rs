@@ -1,4 +1,4 @@
-//! A client whose session is over when it comes again: where nothing has gone wrong meanwhile.
+//! A client that reconnects after its session should have expired, unless a fault intervened.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A client without a durable session that subscribes, listens for a while, and goes.
+//! A client without a durable session that subscribes, receives for a while, and disconnects.
 
 use std::sync::Arc;
 use std::time::Duration;

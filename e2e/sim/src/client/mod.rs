@@ -1,4 +1,4 @@
-//! MQTT clients: models of what a client does and remembers, over simulated connections to any node.
+//! Models of MQTT clients and their state, over simulated connections to any node.
 
 mod absence;
 mod connection;

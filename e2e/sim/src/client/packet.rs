@@ -1,4 +1,4 @@
-//! Packets of the server, as clients keep them.
+//! Owned representations of the packets that clients receive.
 
 use mqtt_client::{Ack, Packet, PacketId, QoS};
 use test_kit::replays::Place;

@@ -1,4 +1,4 @@
-//! A client that looks whether a node takes messages: one, of QoS 1.
+//! A client that publishes one QoS 1 message to check that a node accepts messages.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A client that publishes, and remembers what was not acknowledged yet.
+//! A client that publishes and tracks its unacknowledged messages.
 
 use std::sync::Arc;
 use std::time::Duration;

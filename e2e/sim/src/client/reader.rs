@@ -1,4 +1,4 @@
-//! A client that looks what a new Subscription finds retained on one node.
+//! A client that reads the retained messages of one node through a new subscription.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A client that reads a stream, alone or in its group, and moves from broker to broker.
+//! A client that reads a stream, individually or in a group, and moves between brokers.
 
 use broker_core::types::QoS;
 use mqtt_client::{Ack, AckKind, Inbox, ReasonCode};

@@ -1,5 +1,5 @@
-//! A client with a durable session that loses its right to subscribe, in half of the runs while it is
-//! away.
+//! A client with a durable session that loses its permission to subscribe. In half of the runs it
+//! is offline at the time.
 
 use std::sync::Arc;
 use std::time::Duration;

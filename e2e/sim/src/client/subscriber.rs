@@ -1,4 +1,4 @@
-//! A client with a durable session that subscribes, and remembers which QoS 2 messages it has.
+//! A subscriber with a durable session that tracks the QoS 2 messages it has received.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A client without a durable session that comes and goes, and whose identifier another one has too.
+//! A client without a durable session that keeps reconnecting with another client's ID.
 
 use broker_core::types::QoS;
 

@@ -1,4 +1,4 @@
-//! A client that subscribes to retained topics while they change, again and again.
+//! A client that repeatedly subscribes to retained topics while their values change.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A QoS 1 message that was acknowledged reaches every durable session that had subscribed to it.
-//! Spec: MQTT 5.0 section 4.3.2.
+//! Invariant: an acknowledged QoS 1 message reaches every durable session that had subscribed to
+//! its topic. Spec: MQTT 5.0 section 4.3.2.
 
 use broker_core::types::QoS;
 

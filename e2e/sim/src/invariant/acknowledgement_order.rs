@@ -1,5 +1,5 @@
-//! PUBACKs come in the order of their PUBLISH packets, and so do PUBRECs. Spec: MQTT 5.0 section 4.6
-//! [MQTT-4.6.0-2], [MQTT-4.6.0-3].
+//! Invariant: PUBACKs arrive in the order of their PUBLISH packets, and so do PUBRECs. Spec: MQTT
+//! 5.0 section 4.6 [MQTT-4.6.0-2], [MQTT-4.6.0-3].
 
 use std::collections::{BTreeMap, VecDeque};
 

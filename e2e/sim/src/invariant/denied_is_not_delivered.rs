@@ -1,5 +1,5 @@
-//! A message that its publisher may not send, or its receiver may not have, is never delivered: from
-//! the moment at which every serving node enforces it.
+//! Invariant: once every serving node enforces an ACL, no message is delivered that it denies to
+//! the publisher or the receiver.
 
 use std::collections::BTreeSet;
 

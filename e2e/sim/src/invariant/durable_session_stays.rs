@@ -1,5 +1,5 @@
-//! A durable session that a client had is there when the client comes again. Spec: MQTT 5.0
-//! section 4.1.
+//! Invariant: a durable session still exists when its client reconnects. Spec: MQTT 5.0 section
+//! 4.1.
 
 use super::Invariant;
 use crate::event::Event;

@@ -1,5 +1,5 @@
-//! Whoever subscribes to a retained topic, also while it changes, ends with its last value: not with
-//! none, and not with one from before. Spec: MQTT 5.0 section 3.3.1.3.
+//! Invariant: a subscriber to a retained topic ends up with the latest value, even if it subscribes
+//! while the value changes. Spec: MQTT 5.0 section 3.3.1.3.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

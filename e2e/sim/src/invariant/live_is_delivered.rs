@@ -1,5 +1,5 @@
-//! A QoS 1 or 2 message that was sent after a SUBACK and acknowledged reaches the session that had
-//! subscribed, also one without durability, where both brokers are well. Source: ARCHITECTURE.md.
+//! Invariant: an acknowledged QoS 1 or 2 message sent after a SUBACK reaches the subscribed
+//! session, even an in-memory one, if both brokers are healthy. Source: ARCHITECTURE.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What must hold, each in its file. Pure, but for one that asks the network who could be reached.
+//! The simulation's invariants, one per file. Pure, except for one that queries reachability.
 
 mod acknowledged_is_delivered;
 mod acknowledgement_order;

@@ -1,5 +1,5 @@
-//! One live connection per Client Identifier: an older one outlives a newer grant only where it
-//! can't be reached. Source: `broker_core::claim`.
+//! Invariant: one live connection per client ID. An older connection outlives a newer grant only
+//! while its broker is unreachable. Source: `broker_core::claim`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

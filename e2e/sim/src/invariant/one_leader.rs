@@ -1,4 +1,4 @@
-//! At most one leader a term. Spec: Raft paper, figure 3, Election Safety.
+//! Invariant: at most one leader per term. Spec: Raft paper, figure 3, Election Safety.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,12 @@
-//! A durable session gets the messages of a topic, all of one publisher and one QoS, in the order in
-//! which they were sent; one may be repeated, none may come first after a later one. Spec: MQTT 5.0
-//! section 4.6.
+//! Invariant: a durable session receives messages with the same topic, publisher and QoS in send
+//! order. Duplicates are allowed, but first deliveries must be in order. Spec: MQTT 5.0 section
+//! 4.6.
 //!
-//! A message that is sent again is a new one where the first may have been refused, and the refusal
-//! lost with the connection: its publisher's right comes and goes, or it heard of another refusal
-//! meanwhile. A later message may have got through between the two. And what was on its way when a
-//! session had its SUBACK is a new message to that session when it is sent again; before its SUBACK
-//! nothing is promised.
+//! A retransmission counts as a new message if the original may have been rejected and the
+//! rejection lost with the connection: the publisher's permission keeps changing, or it received
+//! another rejection meanwhile. A later message may have been accepted between the two. A
+//! retransmission also counts as new for a session whose SUBACK arrived while the original was in
+//! flight, because nothing is guaranteed before SUBACK.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! A QoS 2 message reaches a durable session once, and once it is acknowledged it does. Spec: MQTT
-//! 5.0 section 4.3.3.
+//! Invariant: a QoS 2 message reaches a durable session at most once, and exactly once if it was
+//! acknowledged. Spec: MQTT 5.0 section 4.3.3.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! No subscriber receives a message that an enforced schema refuses, by whatever entry it comes.
+//! Invariant: no subscriber receives a message that an enforced schema rejects, on any path.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! No message that is published after a confirmed removal of a right reaches that user, whether it is
-//! connected at that time or not.
+//! Invariant: once the removal of a user's permission is confirmed, no message published later
+//! reaches that user, whether online or offline at the time.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ pub(super) struct RemovedRightEnds {
 
 impl Invariant for RemovedRightEnds {
     fn name(&self) -> &'static str {
-        "removed_right_ends"
+        "acl_removal"
     }
 
     fn observe(&mut self, event: &Event) -> Result<(), String> {

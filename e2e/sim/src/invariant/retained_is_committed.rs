@@ -1,5 +1,5 @@
-//! The retained message of a topic is the last one that was committed: on every node the same, the
-//! last one acknowledged or one that was sent after it. Spec: MQTT 5.0 section 3.3.1.3.
+//! Invariant: every node retains the last committed message of a topic, which is the last
+//! acknowledged message or a later one. Spec: MQTT 5.0 section 3.3.1.3.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! A session stays for its Session Expiry Interval when its client has left, and not for longer, by
-//! clocks that differ. Spec: MQTT 5.0 section 3.1.2.11.2.
+//! Invariant: an offline session lasts for its Session Expiry Interval and no longer, despite clock
+//! skew. Spec: MQTT 5.0 section 3.1.2.11.2.
 
 use super::Invariant;
 use crate::event::{Due, Event};

@@ -1,5 +1,5 @@
-//! Each reader of a stream sees every acknowledged message once, in one order, or is told how many it has
-//! missed. The chaos run shares the rules, which are in `test_kit::replays`.
+//! Invariant: each stream reader receives every acknowledged message once, in the same order, or is
+//! told how many it missed. The chaos test shares these checks, in `test_kit::replays`.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! The will of a client that stays away reaches a durable subscriber, whatever becomes of its broker. No
-//! subscriber gets a will twice, or after a message of a newer connection. Source: ADR 21.
+//! Invariant: the will of a client that stays offline reaches a durable subscriber, even if its
+//! broker fails. No will arrives twice, or after a newer connection's message. Source: ADR 21.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Frames on their way.
+//! Delivery of in-flight frames.
 
 use std::sync::Arc;
 

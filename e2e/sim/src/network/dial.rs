@@ -1,4 +1,4 @@
-//! Links that come, and links that are given up.
+//! Establishes and abandons simulated peer links.
 
 use std::time::Duration;
 

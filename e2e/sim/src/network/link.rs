@@ -1,4 +1,4 @@
-//! One link: two ends, a lane each way, the calls that wait for answers. Pure but for channels.
+//! A simulated link: two ends, a queue per direction, and pending calls. Pure except for channels.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! The links as a node's consensus and hub use them.
+//! The peer link interface that a simulated node's consensus and hub use.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! The network between the nodes: ordered links that break, hold frames up, and come again.
+//! The simulated network: ordered links between nodes that break, delay frames and reconnect.
 //!
-//! A link stands for one TCP connection. What one end sends arrives at the other in order, each frame
-//! after a time of its own; what a partition holds up arrives when it is over, unless the link has
-//! been given up by then. Frames of different links overtake each other.
+//! A link models one TCP connection. Frames arrive in order, each with its own delay. Frames
+//! blocked by a partition arrive when it heals, unless the link was abandoned meanwhile. Frames on
+//! different links can overtake each other.
 
 mod deliver;
 mod dial;

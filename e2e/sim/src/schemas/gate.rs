@@ -1,6 +1,6 @@
-//! A gate whose schemas judge the number in a payload. Pure.
+//! A `Gate` whose schemas validate the number in a payload. Pure.
 //!
-//! The simulation is about where and when messages are judged, so it leaves the formats out.
+//! The simulation tests where and when messages are validated, so it omits real payload formats.
 
 use broker_admin_api::SchemaOutcome;
 use broker_core::codec::packet::Publish;

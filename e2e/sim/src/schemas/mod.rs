@@ -1,5 +1,5 @@
-//! Two schemas, and messages that come to them by every entry. One schema stays and diverts. The other
-//! comes, changes and goes, and refuses.
+//! The schema workload, with messages on every ingress path. One schema is permanent and diverts
+//! invalid messages. The other is added, changed and removed, and rejects them.
 
 mod gate;
 
@@ -121,10 +121,10 @@ pub(crate) fn entry_of(node: &Node, clock: SimClock) -> Feeds<Simulated> {
     Feeds::new(node.meta.clone(), clock).with_gates(gates)
 }
 
-/// Puts the steady schema in force, and starts the clients.
+/// Applies the permanent schema, and starts the clients.
 ///
 /// # Errors
-/// What is missing when the time is up.
+/// The unmet condition, on timeout.
 pub(crate) async fn start(
     cluster: &Cluster,
     mut random: Random,

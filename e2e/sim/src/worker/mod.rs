@@ -1,4 +1,4 @@
-//! One worker: the product's engine behind simulated sockets.
+//! A simulated worker: the production engine behind simulated sockets.
 
 mod pass;
 

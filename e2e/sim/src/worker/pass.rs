@@ -1,4 +1,4 @@
-//! The end of a pass: effects are carried out, output is sent, batches are handed over.
+//! The end of an event-loop iteration: applies effects, and flushes output and batches.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! One connection of a client: blocking, over a socket that may go silent at any moment.
+//! A blocking client connection whose socket may stall at any moment.
 
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,5 @@
-//! Clients that go on whatever happens: each to any broker, and to another one when its connection breaks.
+//! Chaos test clients. Each connects to any broker, and reconnects to another when its connection
+//! breaks.
 
 mod link;
 mod mortal;

@@ -1,4 +1,4 @@
-//! Devices with clean sessions that leave a will and never come back, one after the other.
+//! A series of clean-session devices that each set a will and never reconnect.
 
 use mqtt_client::{Options, QoS};
 use mqtt_protocol::codec::packet::{Will, WillProperties};

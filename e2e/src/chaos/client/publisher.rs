@@ -1,4 +1,5 @@
-//! Sends numbered messages at a pace, and each again until it is answered. Spec: MQTT 5.0 section 4.4.
+//! Publishes numbered messages at a steady rate, and retransmits each until the broker responds.
+//! Spec: MQTT 5.0 section 4.4.
 
 use std::time::{Duration, Instant};
 

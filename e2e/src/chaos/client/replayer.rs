@@ -1,4 +1,4 @@
-//! Reads a stream, alone or in its group, and moves from broker to broker.
+//! Reads a stream, individually or in a group, and moves between brokers.
 
 use std::time::{Duration, Instant};
 

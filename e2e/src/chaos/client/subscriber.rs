@@ -1,4 +1,4 @@
-//! Receives what a durable session gets, and moves: to another broker while its connection stands, or away for a while.
+//! A durable subscriber that switches brokers while still connected, or goes offline for a while.
 
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! One client id with several connections at once, to any brokers: which of them live?
+//! Opens concurrent connections with one client ID, and records which survive the takeover.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! `can` against the reference authoriser. The broker's process tests compare the broker with it.
+//! Compares `can` with the reference authoriser, as the broker's process tests do for the broker.
 
 use anyhow::{Context as _, Result};
 use serde_json::json;

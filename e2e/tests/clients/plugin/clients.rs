@@ -1,4 +1,4 @@
-//! `clients`, `disconnect`, `publish` and `subscribe`.
+//! Tests `clients`, `disconnect`, `publish` and `subscribe`.
 
 use anyhow::{Result, ensure};
 
@@ -31,7 +31,7 @@ fn messages_pass_with_the_users_own_secrets_and_rights() -> Result<()> {
 
         ctl.says("publish -u pump-17 other x", 2, &["0x87", "can pump-17 publish"])?;
         ctl.says("subscribe -u pump-17 #", 2, &["0x87", "can pump-17 subscribe"])?;
-        ctl.says("publish -u pump-17 a/+ x", 2, &["no valid topic"])?;
+        ctl.says("publish -u pump-17 a/+ x", 2, &["not a valid topic"])?;
         ctl.says("publish -u nobody a x", 2, &["no MqttUser"]).map(drop)
     })
 }

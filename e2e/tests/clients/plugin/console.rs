@@ -1,4 +1,4 @@
-//! `console` and `trace`, and the console of laptop mode.
+//! Tests `console` and `trace`, and the console in local mode.
 
 use anyhow::{Context as _, Result, ensure};
 use e2e::browser::Browser;
@@ -63,7 +63,7 @@ async fn proxy(ctl: &Ctl, up: &LocalUp) -> Result<()> {
         printed.rsplit_once(&format!("{dying}: started, process ")).context("a start")?;
     test_kit::signal("KILL", rest.split(',').next().context("a process")?);
     up.until("the broker is dead", WITHIN, async || {
-        ensure!(up.printed().contains(&format!("{dying}: was ended by signal 9")));
+        ensure!(up.printed().contains(&format!("{dying}: was terminated by signal 9")));
         Ok(())
     })
     .await?;

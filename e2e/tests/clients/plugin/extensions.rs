@@ -1,4 +1,4 @@
-//! `extension`, and the SDK for Rust.
+//! Tests the `extension` commands and the Rust SDK.
 
 use std::fs;
 use std::path::Path;
@@ -97,22 +97,22 @@ fn an_extension_is_tried_on_a_sample_without_a_cluster() -> Result<()> {
         ("two.wasm --hook nope", 2, &["the hooks are start, "]),
         ("ask.wasm", 0, &["--http URL STATUS BODY"]),
         ("ask.wasm --http https://a.example 204 x", 0, &["/b: 204", r#"http: ["a.example"]"#]),
-        ("ask.wasm --http https://a.example/c 204 x", 0, &["no --http answers it"]),
+        ("ask.wasm --http https://a.example/c 204 x", 0, &["no matching --http response"]),
         ("ask.wasm --http a.example 204 x", 2, &["must begin with https://"]),
         ("ask.wasm --http https://a.example ok x", 2, &["such as 200"]),
         ("stamp.wasm -t a/#", 2, &["wildcards"]),
         ("stamp.wasm -x f", 2, &["two hexadecimal digits"]),
-        ("stamp.wasm --setting mark", 2, &["write ="]),
+        ("stamp.wasm --setting mark", 2, &["separated by ="]),
         ("- --payload-file -", 2, &["only once"]),
-        ("key.txt", 2, &["key.txt: the file is no WebAssembly module"]),
-        ("absent.wasm", 2, &["could not read absent.wasm"]),
+        ("key.txt", 2, &["key.txt: the file is not a WebAssembly module"]),
+        ("absent.wasm", 2, &["cannot read absent.wasm"]),
         ("-f secret.yaml -m 1", 0, &["fleet/test/telemetry/stamped", " 1mk\n", "set allow.log"]),
         ("-f plain.yaml -m loop", 2, &["all its fuel of 50000"]),
-        ("-f plain.yaml -t other", 2, &["does not see other"]),
+        ("-f plain.yaml -t other", 2, &["does not apply to other"]),
         ("-f plain.yaml two.wasm", 2, &["set logins to true"]),
         ("-f typo.yaml", 2, &["typo.yaml: ", "topix"]),
         ("-f huge.yaml", 2, &["limits.memory"]),
-        ("-f map.yaml", 2, &["give the .wasm file"]),
+        ("-f map.yaml", 2, &["specify the .wasm file"]),
         ("-f map.yaml stamp.wasm -m 1", 0, &[" 1m\n"]),
         ("-f digest.yaml", 2, &["SHA-256"]),
         ("-f broker.toml", 2, &["a, b", "--name"]),
@@ -142,7 +142,7 @@ fn a_new_extension_needs_a_good_name_and_overwrites_nothing() -> Result<()> {
     ctl.says("extension new mine", 0, &["cd mine", "cargo test"])?;
     let source = folder.path().join("mine/src/lib.rs");
     fs::write(&source, "my work")?;
-    ctl.says("extension new mine", 2, &["exists already"])?;
+    ctl.says("extension new mine", 2, &["already exists"])?;
     assert_eq!(fs::read_to_string(source)?, "my work");
     Ok(())
 }
@@ -191,7 +191,7 @@ fn a_new_extension_builds_and_runs_and_so_does_each_hook_and_service_of_the_sdk(
         ("--hook connect --protocol 4", 1, &["0x8a", "use MQTT 5.0"]),
         (&format!("{login} 200 a,b"), 0, &["allowed", " ann\n", " b\n", " 60\n", "?user=Ann: 200"]),
         (&format!("{login} 403 no"), 1, &["0x86", "says 403"]),
-        (&format!("{login}/other 200 a"), 2, &["a test calls no server"]),
+        (&format!("{login}/other 200 a"), 2, &["tests send no requests"]),
         ("--hook authenticate --auth-method ECHO", 0, &["challenged", "Reply: ", "State: "]),
         ("--hook authenticate --auth-method ECHO --auth-state s -P s", 0, &["allowed"]),
         ("--hook authorise --action receive -t b --group a --group b", 0, &["allowed", " 2\n"]),
@@ -224,7 +224,7 @@ fn a_running_extension_is_listed_with_its_failure_and_its_log() -> Result<()> {
         ctl.soon_says("extension list", 0, &["stamp", "Running", "publish"]).await?;
         let publish = "publish -u pump-17 fleet/pump-17/telemetry/stamped trap";
         ctl.soon_says(publish, 2, &["extension stamp has failed"]).await?;
-        ctl.soon_says("extension list", 0, &["stamp: ", "it trapped"]).await?;
+        ctl.soon_says("extension list", 0, &["stamp: ", "the module trapped"]).await?;
         ctl.soon_says(
             "extension log stamp",
             0,

@@ -1,4 +1,4 @@
-//! `status`, `why`, `can`, `logs`, `report` and completion.
+//! Tests `status`, `why`, `can`, `logs`, `report` and shell completion.
 
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
@@ -16,10 +16,10 @@ fn status_and_why_describe_a_healthy_cluster() -> Result<()> {
         ensure!(ctl.soon_json("status fleet").await?["brokers"][2]["status"]["ready"] == true);
         ensure!(ctl.soon_json("status -A").await?["items"][0]["health"] == "Healthy");
         for object in ["fleet", "pod/fleet-1", "mqu pump-17", "mqttacls.mqtt.dunlin.io/pumps"] {
-            ctl.soon_says(&format!("why {object}"), 0, &["waits for nothing"]).await?;
+            ctl.soon_says(&format!("why {object}"), 0, &["is not waiting for anything"]).await?;
         }
         ctl.says("why control-room", 2, &["user/control-room or acl/control-room"])?;
-        ctl.says("why deploy/x", 2, &["there is no kind"])?;
+        ctl.says("why deploy/x", 2, &["unknown kind"])?;
         ctl.says("status flet", 2, &["no MqttCluster flet, only fleet"])?;
         ctl.says("status --state nowhere", 2, &["local up"])?;
         ctl.says("status --kubeconfig nowhere", 2, &["kubeconfig"]).map(drop)

@@ -1,4 +1,4 @@
-//! `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
+//! Tests `mqtt-operator ctl` and `kubectl-mqtt` against real brokers.
 
 mod can;
 mod canary;
@@ -33,7 +33,7 @@ use crate::cluster::{binaries, cluster};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// The commands for one state folder. A line is split at its blanks, but not at tabs.
+/// Runs commands for one state directory. A line is split at spaces, but not at tabs.
 struct Ctl(PathBuf);
 
 impl Ctl {
@@ -44,7 +44,7 @@ impl Ctl {
         command
     }
 
-    /// The folder that the commands run in.
+    /// The directory that the commands run in.
     fn folder(&self) -> &Path {
         self.0.parent().unwrap_or(&self.0)
     }

@@ -1,4 +1,4 @@
-//! The commands that change a cluster, and brokers of the previous version.
+//! Tests the commands that modify a cluster, and compatibility with the previous broker version.
 
 use std::path::Path;
 
@@ -37,11 +37,11 @@ async fn drain(ctl: &Ctl) -> Result<()> {
     ctl.soon_says("why fleet-0", 1, &first[1..]).await?;
     ctl.says("publish -u pump-17 fleet/pump-17/telemetry/a x", 0, &[])?;
     ctl.says("drain fleet-1 --no-wait", 0, &[])?;
-    ctl.says("drain fleet-2", 2, &["no other broker serves"])?;
+    ctl.says("drain fleet-2", 2, &["no other broker is serving"])?;
     ctl.says("drain fleet-2 --force", 0, &[])?;
     ctl.soon_says("status", 1, &["is Down"]).await?;
     for broker in 0..3 {
-        ctl.says(&format!("drain fleet-{broker} --undo"), 0, &["takes clients again"])?;
+        ctl.says(&format!("drain fleet-{broker} --undo"), 0, &["accepts clients again"])?;
     }
     ctl.soon_says("status", 0, &[]).await.map(drop)
 }
@@ -69,11 +69,11 @@ fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> 
         std::fs::write(manifests.join("more.yaml"), MORE)?;
         std::fs::write(manifests.join("valves.yaml"), VALVES)?;
         more_objects(&ctl).await?;
-        ctl.says("backup -f saved", 0, &["holds keys"])?;
+        ctl.says("backup -f saved", 0, &["contains keys"])?;
         ctl.says("backup -f saved", 2, &["exists"])?;
         ctl.says("restore -f saved", 2, &["foundedFrom"])?;
         drop(up);
-        ctl.says("status", 1, &["is Down", "nothing runs"])?;
+        ctl.says("status", 1, &["is Down", "no operator is running"])?;
         ctl.says("report", 0, &["wrote fleet-"])?;
 
         std::fs::remove_file(manifests.join("more.yaml"))?;

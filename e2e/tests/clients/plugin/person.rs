@@ -1,4 +1,4 @@
-//! `audit`, `export` and `forget`, in a cluster of their own.
+//! Tests `audit`, `export` and `forget` in a separate cluster.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -125,8 +125,8 @@ async fn a_dynamic_user_goes_with_its_own_messages(ctl: &Ctl, up: &LocalUp) -> R
     ensure!(export["record"]["facts"] == json!(["password", "role people"]));
     ensure!(export["audit"][0]["event"] == "created" && export["sessions"][1].is_null());
 
-    ctl.says("forget ann -t #", 2, &["everybody's topics"])?;
-    ctl.says("forget ann -t a+", 2, &["must stand alone"])?;
+    ctl.says("forget ann -t #", 2, &["all users' topics"])?;
+    ctl.says("forget ann -t a+", 2, &["must occupy an entire level"])?;
     ctl.says("forget ", 2, &["username"])?;
     ctl.says("forget news", 0, &["fleet/news/# may be shared"])?;
     let all = ["client record", "\"phone\"", "wills: 1", "others: 260", "retained messages: 260"];
@@ -147,7 +147,7 @@ async fn a_dynamic_user_goes_with_its_own_messages(ctl: &Ctl, up: &LocalUp) -> R
 async fn an_outside_user_goes_and_its_name_after_the_term(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     let mut eve = log_in(up, "eve", TOKEN).await?;
     ensure!(eve.publish("fleet/eve/place", "home", 1, true).await?);
-    let parts = ["identity from sso", "\"phone\"", "retained messages: 1", "source sso: delete"];
+    let parts = ["identity from sso", "\"phone\"", "retained messages: 1", "provider sso: delete"];
     ctl.says("forget eve --audit-term 1s", 0, &parts)?;
     ctl.soon_says("audit eve", 0, &["no audit entries"]).await.map(drop)
 }

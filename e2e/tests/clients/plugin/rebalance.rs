@@ -1,4 +1,4 @@
-//! The load evens out: by `rebalance`, and by itself after a drain and a scale-out.
+//! Tests manual `rebalance`, and automatic rebalancing after a drain and a scale-out.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
@@ -49,7 +49,10 @@ async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, Crowd)> {
 /// Waits until the operator has said so often that the load is even, and all clients are there.
 async fn evens_out(up: &LocalUp, ctl: &Ctl, crowd: &Crowd, times: usize) -> Result<()> {
     up.until("the operator evens the load", WITHIN * 3, async || {
-        ensure!(up.printed().matches("the load is even").count() >= times, "it has not said so");
+        ensure!(
+            up.printed().matches("the load is balanced").count() >= times,
+            "it has not said so"
+        );
         crowd.spread(&ctl.says("rebalance --dry-run -o json", 0, &[])?).map(drop)
     })
     .await
@@ -64,12 +67,12 @@ async fn steps(up: &LocalUp) -> Result<()> {
     ctl.says("rebalance", 1, &["30 clients were moved", "return to the same broker"])?;
     ctl.soon_says("audit", 0, &["began to move 30 clients from fleet-0"]).await?;
     service.0.send_replace(brokers);
-    ctl.soon_says("rebalance", 0, &["the load is even"]).await?;
+    ctl.soon_says("rebalance", 0, &["the load is balanced"]).await?;
     exchange.flowing(WITHIN).await?;
 
-    let told = || up.printed().matches("the load is even").count();
+    let told = || up.printed().matches("the load is balanced").count();
     ctl.says("drain fleet-1", 0, &[])?;
-    ctl.says("rebalance", 2, &["fleet-1 takes no clients"])?;
+    ctl.says("rebalance", 2, &["fleet-1 is not accepting clients"])?;
     let before = told();
     ctl.says("drain fleet-1 --undo", 0, &[])?;
     evens_out(up, &ctl, &crowd, before + 1).await?;

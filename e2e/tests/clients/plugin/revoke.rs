@@ -1,4 +1,4 @@
-//! `revoke`, the serial numbers of the spec, and the CRL, in a cluster of their own.
+//! Tests `revoke`, serial numbers revoked in the spec, and the CRL, in a separate cluster.
 
 use std::process::Command;
 
@@ -119,8 +119,8 @@ fn bad_input_is_named(ctl: &Ctl, up: &LocalUp) -> Result<()> {
         ("revoke --serial xyz", "hexadecimal"),
         ("revoke --serial 01", "by its file"),
         ("revoke control-room --reason certificateHold", "keyCompromise"),
-        ("revoke --certificate root.crt", "root.crt: it holds only certificates of CAs"),
-        ("revoke --certificate notes.txt", "notes.txt: it is no X.509 certificate"),
+        ("revoke --certificate root.crt", "root.crt: it contains only CA certificates"),
+        ("revoke --certificate notes.txt", "notes.txt: it is not an X.509 certificate"),
         ("revoke --certificate admin.crt", "Nothing was revoked. Rotate the admin CA"),
         ("revoke --certificate server.crt", "Delete the Secret fleet-server"),
         ("revoke --certificate peer-0.crt", "spec.tls.authority.rotation.peer"),
@@ -165,7 +165,7 @@ async fn by_file(ctl: &Ctl, up: &LocalUp) -> Result<()> {
     std::fs::write(ctl.folder().join("lost.crt"), windows)?;
     ctl.says("revoke --certificate lost.crt", 0, &["revoked certificate"])?;
     is_refused_everywhere(up, &lost).await?;
-    ctl.says("revoke --certificate lost.crt", 0, &["was revoked before"])?;
+    ctl.says("revoke --certificate lost.crt", 0, &["is already revoked"])?;
     is_replaced(up, &lost).await
 }
 

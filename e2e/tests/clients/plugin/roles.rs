@@ -1,4 +1,4 @@
-//! `whoami`, `token` and `binding`.
+//! Tests `whoami`, `token` and `binding`.
 
 use anyhow::{Result, ensure};
 

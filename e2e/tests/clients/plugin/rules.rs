@@ -1,4 +1,4 @@
-//! `rule` and `dead-letters`.
+//! Tests the `rule` and `dead-letters` commands.
 
 use anyhow::Result;
 use serde_json::json;
@@ -52,7 +52,7 @@ fn a_rule_is_tried_without_a_cluster_and_each_failure_says_why() -> Result<()> {
         (r#"warm -f two.yaml -m {"t":21}"#, 0, &["is 21"]),
         ("-f typo.yaml", 2, &["typo.yaml", "paylod"]),
         ("-f name.yaml", 2, &["heat"]),
-        ("-f absent.yaml", 2, &["could not read absent.yaml"]),
+        ("-f absent.yaml", 2, &["cannot read absent.yaml"]),
         ("-f broker.toml -m ');DROP", 0, &["sink db", "VALUES ($1)", ");DROP"]),
         ("--sql SELECT\n\tnope(1)\tFROM\t\"t\"", 2, &["line 2, column 2"]),
         (&format!(r#"{event} -i c -m {{"reason":"x"}}"#), 0, &[r#"{"clientid":"c","reason":"x"}"#]),
@@ -89,7 +89,7 @@ fn dead_letters_are_replayed_to_the_corrected_rule_and_events_reach_it() -> Resu
             ctl.soon_says("dead-letters list hot", 0, &[payload, "JSON"]).await?;
         }
         ctl.says("rule list", 0, &["rule/hot", "Running"])?;
-        ctl.says("dead-letters list cold", 2, &["no rule or bridge"])?;
+        ctl.says("dead-letters list cold", 2, &["rule or bridge \"cold\" not found"])?;
         ctl.says("dead-letters discard hot", 2, &["--all"])?;
         ctl.says("dead-letters discard rule/hot --limit 1", 0, &["discarded 1"])?;
 

@@ -1,4 +1,4 @@
-//! `schema`.
+//! Tests the `schema` commands.
 
 use anyhow::Result;
 use serde_json::json;
@@ -80,15 +80,15 @@ fn a_schema_is_tried_without_a_cluster_and_a_mistake_has_its_place_in_the_file()
         (r#"-f one.yaml -m {"t":250}"#, 1, &["refused: schema heat: t ", "200"]),
         ("-f one.yaml -m hot", 1, &["JSON"]),
         ("-f one.yaml", 0, &["schema heat is valid"]),
-        ("-f one.yaml --payload-file - -r", 0, &["deletes"]),
+        ("-f one.yaml --payload-file - -r", 0, &["is a deletion"]),
         ("-f one.yaml -m 1 -t other", 2, &["no schema covers other"]),
         ("-f one.yaml -m 1 -t fleet/#", 2, &["wildcards"]),
-        ("cold -f one.yaml", 2, &["only heat"]),
+        ("cold -f one.yaml", 2, &["available: heat"]),
         ("-f divert.yaml -m {}", 1, &["diverted", "bad/fleet/test/", "schema-failure=schema heat"]),
         (r#"-f sql.yaml -m {"t":20}"#, 0, &[r#"{"twice":40}"#]),
         ("-f nope.yaml", 2, &["nope.yaml:15:7: ", "spec.transform", "nope"]),
         ("-f type.yaml", 2, &["type.yaml:12:30: ", "spec.versions[0].jsonSchema"]),
-        ("-f name.yaml", 2, &["name.yaml:", "metadata.name may hold only"]),
+        ("-f name.yaml", 2, &["name.yaml:", "metadata.name may contain only"]),
         ("-f twice.yaml", 2, &["duplicate", "topics"]),
         ("-f typo.yaml", 2, &["typo.yaml:6:3: ", "topix"]),
         ("-f word.yaml", 0, &["warning: schema heat: version 1: properties.t.maximun "]),
@@ -98,7 +98,7 @@ fn a_schema_is_tried_without_a_cluster_and_a_mistake_has_its_place_in_the_file()
         ("-f good -t binary -m hi", 1, &["schema binary"]),
         ("-f bad/schema.yaml", 2, &["bad/map.yaml:7:23: ", "int33"]),
         ("-f lone/schema.yaml", 2, &["ConfigMap", "protos"]),
-        ("-f absent.yaml", 2, &["could not read absent.yaml"]),
+        ("-f absent.yaml", 2, &["cannot read absent.yaml"]),
         ("-f broker.toml -m -5", 0, &["passes schema alone"]),
         ("-f broker.toml -m []", 1, &["number"]),
     ];
@@ -125,7 +125,7 @@ fn a_schema_is_learnt_from_live_messages_tried_on_them_and_then_enforced() -> Re
         publish(r#"{"t":21}"#, 0)?;
         learning.prints("version: 1").await?;
         let printed = learning.process.printed();
-        let manifest = printed.split_once("learnt from 2 messages\n").unwrap_or_default().1;
+        let manifest = printed.split_once("inferred from 2 messages\n").unwrap_or_default().1;
         let (draft, file) = (ctl.folder().join("draft.yaml"), up.manifests.join("learnt.yaml"));
         std::fs::write(&draft, manifest)?;
 
@@ -134,7 +134,7 @@ fn a_schema_is_learnt_from_live_messages_tried_on_them_and_then_enforced() -> Re
         [r#"{"t":22}"#, "{}", "{}"].into_iter().try_for_each(|payload| publish(payload, 0))?;
         trial.prints("2 of 3 messages would fail").await?;
         trial.prints("t is missing").await?;
-        ctl.says("schema infer nobody/# --timeout 1s", 2, &["no message came"])?;
+        ctl.says("schema infer nobody/# --timeout 1s", 2, &["no messages received"])?;
 
         let name = "fleet-telemetry-checked";
         std::fs::write(&file, manifest.replace("Refuse", "Flag"))?;

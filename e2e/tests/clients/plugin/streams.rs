@@ -1,4 +1,4 @@
-//! `stream`, and MqttStream with real brokers.
+//! Tests the `stream` commands and MqttStream with real brokers.
 
 use anyhow::{Result, ensure};
 use e2e::archives::manifest;
@@ -60,7 +60,7 @@ fn a_stream_is_read_fills_a_later_rule_and_has_its_groups_moved() -> Result<()> 
             ("rewind kept billing --to 2999-01-01T00:00:00Z", 2, "future"),
             ("rewind kept other --to first", 2, "no group \"other\""),
             ("read kept other/#", 0, "no message from first to now matches"),
-            ("read other", 2, "no stream \"other\""),
+            ("read other", 2, "stream \"other\" not found"),
             ("delete-group kept billing", 2, "billing"),
             ("delete-group kept own", 0, "deleted"),
         ] {

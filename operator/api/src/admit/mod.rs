@@ -13,17 +13,17 @@ use crate::crd;
 
 mod structure;
 
-/// Why a manifest is refused: where it is wrong and what to change.
+/// An admission error: the invalid field and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
 #[error("{path}: {message}")]
 pub struct Refusal {
-    /// The field, as `spec.listeners[0].port`.
+    /// The field path, such as `spec.listeners[0].port`.
     pub path: String,
-    /// What to change.
+    /// How to fix the error.
     pub message: String,
 }
 
-/// Whether a name is a DNS subdomain, as the API server demands. Laptop mode also names files by it.
+/// Whether a name is a DNS subdomain, as the API server requires. Local mode uses it in paths.
 #[must_use]
 pub fn is_object_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
@@ -36,7 +36,7 @@ pub fn is_object_name(name: &str) -> bool {
         })
 }
 
-/// The admission of one kind. A process compiles a kind's rules once, at their first use.
+/// Validates manifests of one kind. Its rules are compiled once, on first use.
 #[derive(Debug)]
 pub struct Admission(Arc<LazyLock<Rules>>);
 
@@ -50,7 +50,7 @@ impl Rules {
     fn of<K: CustomResourceExt>() -> Self {
         let mut crd = serde_json::to_value(crd::<K>()).unwrap_or_default();
         let mut schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take();
-        // The API server fills in that status when it reads an object, not when it admits one.
+        // The API server applies the status default on read, not on admission.
         if let Some(status) = schema["properties"]["status"].as_object_mut() {
             status.remove("default");
         }
@@ -60,7 +60,7 @@ impl Rules {
 }
 
 impl Admission {
-    /// The admission of kind `K`.
+    /// Returns the validator for kind `K`.
     #[must_use]
     pub fn of<K: CustomResourceExt>() -> Self {
         static KINDS: Mutex<BTreeMap<&str, Arc<LazyLock<Rules>>>> = Mutex::new(BTreeMap::new());
@@ -69,12 +69,12 @@ impl Admission {
         Self(Arc::clone(rules.or_insert_with(|| Arc::new(LazyLock::new(Rules::of::<K>)))))
     }
 
-    /// Reads a manifest, with the object that it replaces where there is one.
+    /// Validates and parses a manifest, given the previous object for an update.
     ///
-    /// A `null` counts as absent, and defaults are filled in, as the API server does both.
+    /// Like the API server, it treats `null` as unset and applies defaults.
     ///
     /// # Errors
-    /// All reasons for which the API server would refuse it, in the order of their paths.
+    /// Every error that the API server would report, sorted by path.
     pub fn admit<K: DeserializeOwned>(
         &self,
         manifest: &Value,

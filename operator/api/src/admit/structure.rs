@@ -4,10 +4,10 @@ use serde_json::{Map, Value};
 
 use super::Refusal;
 
-/// Fields that each object has at its top beside those of its schema.
+/// Top-level fields that every object has in addition to its schema.
 const TOP_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
-/// All places where a whole object disagrees with its schema.
+/// Returns all schema violations in an object.
 pub(super) fn refusals(schema: &Value, object: &Value) -> Vec<Refusal> {
     let mut walk = Walk { refusals: Vec::new() };
     walk.value(schema, object, "");
@@ -47,7 +47,7 @@ impl Walk {
         }
     }
 
-    /// A field without a type: a map, or one of the words in a pattern such as `^(A|B)$`.
+    /// Validates an untyped field: a map, or a keyword from a pattern such as `^(A|B)$`.
     fn word_or_object(&mut self, schema: &Value, value: &Value, path: &str) {
         if let Value::Object(fields) = value {
             return self.object(schema, fields, path);
@@ -115,7 +115,7 @@ impl Walk {
                         keys.iter().filter_map(|k| Some(item[k.as_str()?].to_string())).collect()
                     },
                 );
-                self.refuse(&path_below, format!("{what} is there twice: remove or rename one"));
+                self.refuse(&path_below, format!("{what} appears twice: remove or rename one"));
             }
         }
     }

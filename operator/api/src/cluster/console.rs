@@ -1,9 +1,9 @@
-//! `spec.console`: the console on a port of its own, behind a Service. Pure.
+//! Protocol and role types for `spec.console`. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What the console's port speaks.
+/// The protocol of the console port.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsoleProtocol {
@@ -14,7 +14,7 @@ pub enum ConsoleProtocol {
     Http,
 }
 
-/// Group names or user names, by role.
+/// Group names or usernames, by role.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct ConsoleRoles {
@@ -26,7 +26,7 @@ pub struct ConsoleRoles {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub operator: Vec<String>,
-    /// Administrators may do everything.
+    /// Administrators have full access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub administrator: Vec<String>,

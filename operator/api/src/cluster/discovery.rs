@@ -1,18 +1,16 @@
-//! How brokers find each other. Pure.
+//! `spec.discovery`: the peer discovery method. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How brokers find each other.
+/// The peer discovery method.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum Discovery {
-    /// By the addresses that DNS has for the headless Service. Brokers have no token of the Kubernetes
-    /// API.
+    /// Resolves the headless Service in DNS. Brokers have no Kubernetes API token.
     #[default]
     Dns,
-    /// By the EndpointSlices of the headless Service, watched: where DNS answers late or not at all.
-    /// Brokers get a token of their ServiceAccount, and the operator gives that the right to read the
-    /// EndpointSlices of the namespace, and nothing else.
+    /// Watches the headless Service's EndpointSlices, for clusters with slow or unreliable DNS.
+    /// Brokers get a ServiceAccount token that can only read the namespace's EndpointSlices.
     Kubernetes,
 }

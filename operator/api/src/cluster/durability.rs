@@ -1,32 +1,30 @@
-//! When messages count as kept, for all and by topic. Pure.
+//! Cluster-wide and per-topic durability settings. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
 
-/// When a message of QoS 1 or 2 counts as kept, and with it sessions that outlive their
-/// connections; default: quorum, or local where one broker votes. With several voters local is as
-/// good as quorum.
+/// When QoS 1 and 2 messages and persistent sessions count as stored; default: quorum, or local
+/// with one voter. With several voters, local is equivalent to quorum.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
-    /// When a majority of brokers has it on disk.
+    /// Once on disk on a majority of voters.
     Quorum,
-    /// When the broker that received it has it on disk.
+    /// Once on the receiving broker's disk.
     Local,
-    /// When it is in memory: a session goes with its broker. Retained messages are kept all the
-    /// same.
+    /// Once in memory. Sessions are lost with their broker; retained messages are still persisted.
     Memory,
 }
 
-/// When messages of some topics count as kept.
+/// A per-topic durability override.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct DurabilityRule {
-    /// The Topic Filter of the topics that it holds for, at most 512 characters.
+    /// The topic filter, at most 512 characters.
     #[schemars(schema_with = "schema::topic_filter")]
     pub filter: String,
-    /// quorum and local: as for the whole cluster. memory: acknowledged as soon as the message is on
-    /// its way to where it is kept.
+    /// quorum and local work as they do cluster-wide; memory acknowledges without waiting for
+    /// storage.
     pub durability: Durability,
 }

@@ -1,4 +1,4 @@
-//! `spec.foundedFrom`: a word, or a reference to a backup. Pure.
+//! `spec.foundedFrom`: bootstrapping a cluster empty or from a backup. Pure.
 
 use std::borrow::Cow;
 
@@ -8,19 +8,19 @@ use serde_json::Value;
 
 use crate::schema;
 
-/// The first state of a cluster.
+/// The source of a cluster's initial state.
 #[derive(Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub enum FoundedFrom {
-    /// The cluster begins empty.
+    /// The cluster starts empty.
     #[default]
     New,
-    /// The brokers wait until a file is restored into the first of them.
+    /// The brokers wait for a backup file to be restored into the first broker.
     Backup,
     /// The operator restores an archive of an MqttBackup.
     #[serde(rename = "backup")]
     Archive(BackupSource),
-    /// Any other value. It is refused later: an object that can't be read would break the watch of
-    /// all clusters.
+    /// Any other value. It is rejected later, because a deserialisation error would break the watch
+    /// on all clusters.
     #[serde(untagged)]
     Unknown(Value),
 }
@@ -39,8 +39,8 @@ pub struct BackupSource {
     /// The MqttBackup in this namespace whose destination holds the archive.
     #[schemars(schema_with = "schema::name")]
     pub name: String,
-    /// `latest` (the default), an archive's name, or a time such as `2026-03-01T12:00:00Z` for the
-    /// newest archive up to then.
+    /// `latest` (default), an archive name, or a time such as `2026-03-01T12:00:00Z` to select the
+    /// latest archive up to that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub at: Option<String>,
@@ -56,8 +56,8 @@ impl JsonSchema for FoundedFrom {
         "FoundedFrom".into()
     }
 
-    /// A structural schema can't name two types, and CEL can't see a field without one. Each
-    /// keyword here applies to its own type. No number, list or boolean satisfies them.
+    /// A structural schema cannot declare two types, and CEL cannot access an untyped field. Each
+    /// keyword here constrains one type; no number, list or boolean satisfies them.
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "x-kubernetes-preserve-unknown-fields": true,

@@ -1,35 +1,35 @@
-//! What is kept, for how long, and how much of it. Pure.
+//! Session limits, retained message limits and the partition policy. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
 
-/// What brokers without a quorum do.
+/// Broker behaviour without a quorum.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum PartitionPolicy {
-    /// They refuse clients until they have one again.
+    /// Rejects clients until the quorum is restored.
     #[default]
     Fence,
-    /// They serve what needs none.
+    /// Continues to serve operations that need no quorum.
     Serve,
 }
 
-/// Limits of sessions.
+/// Session limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Sessions {
-    /// The longest time that a session is kept without a connection.
+    /// How long an offline session is kept at most.
     #[schemars(schema_with = "schema::duration")]
     pub expiry_max: String,
-    /// How many messages to one client may be unacknowledged.
+    /// Maximum in-flight messages to a client.
     #[schemars(range(min = 1, max = 65535))]
     pub inflight_max: u32,
-    /// How many messages may wait for one client.
+    /// Maximum queued messages per session.
     #[schemars(range(min = 1, max = 100_000_000))]
     pub queued_messages_max: u32,
-    /// How many bytes may wait for one client.
+    /// Maximum queued bytes per session.
     #[schemars(schema_with = "schema::bytes")]
     pub queued_bytes_max: String,
 }
@@ -45,15 +45,14 @@ impl Default for Sessions {
     }
 }
 
-/// Limits of retained messages, in the whole cluster.
+/// Cluster-wide retained message limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Retained {
-    /// How many there may be.
+    /// Maximum number of retained messages.
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub messages_max: u32,
-    /// How many bytes they may have together; default: 15 % of the memory budget of a broker, so
-    /// that they and the queues of sessions never make memory scarce.
+    /// Maximum total size; default: 15 % of a broker's memory budget, to avoid memory pressure.
     #[schemars(schema_with = "schema::bytes")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_max: Option<String>,

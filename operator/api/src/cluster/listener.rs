@@ -1,4 +1,4 @@
-//! A listener of a cluster: where clients connect. Pure.
+//! Protocol, authentication, Service and limit types for `spec.listeners`. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::annotations;
 
-/// What is spoken on a listener.
+/// A listener's protocol.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
@@ -22,7 +22,7 @@ pub enum Protocol {
     Wss,
     /// `POST /topics/TOPIC` and `GET /retained/TOPIC`, unencrypted.
     Http,
-    /// The same over TLS.
+    /// Like `http`, over TLS.
     Https,
 }
 
@@ -33,13 +33,13 @@ impl Protocol {
         matches!(self, Self::Mqtts | Self::Wss | Self::Https)
     }
 
-    /// Whether it takes HTTP requests in place of MQTT.
+    /// Whether the protocol is HTTP or HTTPS.
     #[must_use]
     pub fn is_http(self) -> bool {
         matches!(self, Self::Http | Self::Https)
     }
 
-    /// The scheme of a URI for it, such as `mqtts`.
+    /// Returns the URI scheme, such as `mqtts`.
     #[must_use]
     pub fn scheme(self) -> &'static str {
         match self {
@@ -53,7 +53,7 @@ impl Protocol {
     }
 }
 
-/// A way in which a client may say who it is.
+/// A client authentication method.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum AuthenticationMethod {
@@ -63,19 +63,19 @@ pub enum AuthenticationMethod {
     X509,
 }
 
-/// Whether a listener asks its clients for a certificate.
+/// Whether a listener requests client certificates.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
 pub enum ClientCertificates {
-    /// It doesn't ask.
+    /// Not requested.
     None,
-    /// It asks, and verifies the one it gets.
+    /// Requested, and verified if presented.
     Optional,
-    /// It refuses a client without a valid one.
+    /// Clients without a valid certificate are rejected.
     Required,
 }
 
-/// The kind of Service in front of a listener.
+/// The type of a listener's Service.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ServiceType {
     /// Reachable inside the Kubernetes cluster.
@@ -83,12 +83,12 @@ pub enum ServiceType {
     ClusterIP,
     /// Reachable at a port of each Kubernetes node.
     NodePort,
-    /// Reachable at a load balancer of the cloud.
+    /// Reachable through a cloud load balancer.
     LoadBalancer,
 }
 
 impl ServiceType {
-    /// The name Kubernetes has for it.
+    /// Returns the Kubernetes API value.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -99,7 +99,7 @@ impl ServiceType {
     }
 }
 
-/// The Service in front of a listener.
+/// The Service that exposes a listener.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.nodePort) || (has(self.type) && self.type != 'ClusterIP')",
@@ -110,27 +110,26 @@ pub struct ListenerService {
     /// The Service's type.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
-    /// The port on each Kubernetes node; default: one that Kubernetes chooses.
+    /// The node port; default: allocated by Kubernetes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub node_port: Option<i32>,
-    /// Annotations of the Service, for a load balancer's controller.
+    /// Service annotations, such as for a load balancer controller.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "annotations")]
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Limits of one listener on each broker.
+/// A listener's limits, per broker.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct ListenerLimits {
-    /// How many connections may be open at once. 0: one for each 8 KiB of the broker's memory budget,
-    /// and at least 100,000.
+    /// Maximum concurrent connections. 0: one per 8 KiB of the broker's memory budget, and at least
+    /// 100,000.
     #[serde(default)]
     #[schemars(range(min = 0, max = 10_000_000))]
     pub connections: u32,
-    /// How many connections may be opened each second. 0: as many as the broker can take beside its
-    /// other work.
+    /// Connection rate limit. 0: adapts to the broker's load.
     #[serde(default)]
     #[schemars(range(min = 0, max = 1_000_000))]
     pub connections_per_second: u32,

@@ -1,4 +1,4 @@
-//! The parts of an [`MqttCluster`](crate::latest::MqttCluster). Pure.
+//! Field types of an [`MqttCluster`](crate::latest::MqttCluster). Pure.
 
 pub mod authentication;
 mod console;
@@ -44,5 +44,5 @@ pub use workload::{DEFAULT_IMAGE_REPOSITORY, Image, PullPolicy, Resources, Stora
 
 pub use crate::released::{Console, ConsoleOidc, Listener, MqttCluster, MqttClusterSpec};
 
-/// How many brokers vote where nothing is said, and there are as many.
+/// The default number of voters, given enough replicas.
 pub const VOTERS_DEFAULT: i32 = 3;

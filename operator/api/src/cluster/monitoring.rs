@@ -1,4 +1,4 @@
-//! Objects for the monitoring system. Pure.
+//! `spec.monitoring`: Prometheus and Grafana resources. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::reference::SecretKeyRef;
 use crate::schema;
 
-/// Objects for the monitoring system.
+/// Prometheus and Grafana resources.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Monitoring {
-    /// A PodMonitor for the brokers, and a NetworkPolicy that admits Prometheus to their metrics.
+    /// A PodMonitor for the brokers, and a NetworkPolicy that lets Prometheus scrape them.
     pub pod_monitor: Presence,
-    /// Grafana dashboards in a ConfigMap. All clusters share one, in the namespace of the oldest.
+    /// A Grafana dashboard ConfigMap, shared by all clusters, in the oldest cluster's namespace.
     pub dashboards: Presence,
     /// A PrometheusRule with the cluster's alerts.
     pub alerts: Presence,
@@ -23,18 +23,18 @@ pub struct Monitoring {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::labels")]
     pub labels: BTreeMap<String, String>,
-    /// A token of the admin API for the PodMonitor; default key: `token`. With this field the
-    /// brokers' metrics need the role viewer. Without it they are open.
+    /// An admin API token for the PodMonitor; default key: `token`. If set, metrics require the
+    /// viewer role; otherwise they are unauthenticated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_secret_ref: Option<SecretKeyRef>,
 }
 
-/// Whether an optional object is made.
+/// Whether an optional object is created.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Presence {
-    /// Where the CRDs of the Prometheus operator are installed.
+    /// Created if the Prometheus operator's CRDs are installed.
     #[default]
     Auto,
-    /// Never. An object that was made earlier is deleted.
+    /// Not created; an existing object is deleted.
     Never,
 }

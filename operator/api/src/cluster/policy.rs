@@ -1,4 +1,4 @@
-//! Rights of the whole cluster. Pure.
+//! `spec.policy`: cluster-wide access control settings. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,22 +7,22 @@ use crate::acl::Subject;
 use crate::reference::SecretKeyRef;
 use crate::schema;
 
-/// Whether something is allowed.
+/// Whether an operation is allowed.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// It is.
+    /// Allowed.
     Allow,
-    /// It isn't.
+    /// Denied.
     Deny,
 }
 
-/// Rights that hold where no rule matches.
+/// Permissions that apply when no ACL rule matches.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct DefaultAccess {
     /// Whether a client may publish to a topic.
     pub publish: Access,
-    /// Whether a client receives a message of a subscription that it has.
+    /// Whether a client may receive messages on its subscriptions.
     pub receive: Access,
     /// Whether a client may subscribe to a filter.
     pub subscribe: Access,
@@ -41,29 +41,29 @@ impl Default for DefaultAccess {
     }
 }
 
-/// Rights of the whole cluster.
+/// Cluster-wide access control settings.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PolicySettings {
-    /// Rights that hold where no rule matches.
+    /// Permissions that apply when no ACL rule matches.
     pub default_access: DefaultAccess,
-    /// `Deny`, or the group whose rights a client without credentials gets.
+    /// `Deny`, or the group whose permissions anonymous clients get.
     #[schemars(schema_with = "schema::group")]
     pub anonymous: String,
-    /// Whether `$CONTROL/dynamic-security/v1` edits what the operator doesn't own. The API is on
-    /// only together with `dynamicSecurityAdministrators` or `dynamicSecuritySecretRef`.
+    /// Enables `$CONTROL/dynamic-security/v1` for entries not managed by the operator. Also
+    /// requires `dynamicSecurityAdministrators` or `dynamicSecuritySecretRef`.
     pub dynamic_security_api: bool,
-    /// Who may use that API, written as the subjects of an MqttAcl. They can create clients with
-    /// any right.
+    /// Subjects, as in an MqttAcl, that may use the dynamic security API. They can grant any
+    /// permission.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self.all(s, !has(s.anonymous))",
-     "message": "anonymous clients can't be administrators: name a user or a group"},
+     "message": "anonymous clients can't be administrators: specify a user or a group"},
 ]))]
     pub dynamic_security_administrators: Vec<Subject>,
-    /// A file of Mosquitto's dynamic security, such as `mosquitto_ctrl dynsec init` writes; default
-    /// key: `dynamic-security.json`. The cluster imports its clients, groups and roles once.
+    /// A Mosquitto dynamic security file, as from `mosquitto_ctrl dynsec init`; default key:
+    /// `dynamic-security.json`. Its clients, groups and roles are imported once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dynamic_security_secret_ref: Option<SecretKeyRef>,
 }

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema;
 
-/// Revoked client certificates, and the list that others can check.
+/// Revoked client certificates and CRL publication.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Revocation {
-    /// Certificates that the brokers refuse for as long as they stand here. `kubectl mqtt revoke`
-    /// takes any number.
+    /// Certificates that brokers reject while listed here. For large numbers, use `kubectl mqtt
+    /// revoke`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000))]
     pub certificates: Vec<RevokedCertificate>,
@@ -19,12 +19,12 @@ pub struct Revocation {
     pub crl: Option<Crl>,
 }
 
-/// A client certificate of any CA.
+/// A revoked client certificate from any CA.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RevokedCertificate {
-    /// Its serial number in hexadecimal, with or without colons. It needs at least 8 bytes, because
-    /// several CAs may have issued a shorter one.
+    /// The hexadecimal serial number, colons optional. At least 8 bytes, because shorter ones may
+    /// collide between CAs.
     #[schemars(schema_with = "serial_number")]
     pub serial_number: String,
     /// The reason on the CRL.
@@ -35,17 +35,17 @@ pub struct RevokedCertificate {
 /// Why a certificate is revoked, as in RFC 5280.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RevocationReason {
-    /// Somebody else may have its key.
+    /// The private key may be compromised.
     KeyCompromise,
-    /// Its holder belongs elsewhere now.
+    /// The subject's affiliation has changed.
     AffiliationChanged,
     /// Another certificate replaces it.
     Superseded,
-    /// Its holder is out of service.
+    /// The subject is decommissioned.
     CessationOfOperation,
-    /// It may become valid again.
+    /// The revocation may be temporary.
     CertificateHold,
-    /// Its holder has lost the right to it.
+    /// The subject's privileges were withdrawn.
     PrivilegeWithdrawn,
 }
 
@@ -53,7 +53,7 @@ pub enum RevocationReason {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Crl {
-    /// The time to its next update. It is signed again after half of that, and at each change.
+    /// The CRL's validity period. It is re-signed halfway through, and on every change.
     #[schemars(schema_with = "schema::lifetime")]
     pub lifetime: String,
 }

@@ -1,57 +1,56 @@
-//! How brokers are replaced. Pure.
+//! `spec.rollout`: rolling update settings. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
 
-/// How brokers are replaced.
+/// Rolling update settings.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Rollout {
-    /// Whether nothing disruptive may be done; the status is still kept.
+    /// Pauses all disruptive operations. The status is still updated.
     pub paused: bool,
-    /// How many clients are moved away each second before their broker is restarted or removed: it
-    /// takes no new ones meanwhile, and is not restarted before all have gone. No effect where there
-    /// is no other broker for them. It is also the pace at which the load is evened out. 0: the pace
-    /// that moves all clients in ten minutes, and at least 200.
+    /// The rate at which clients are rebalanced, or drained before a broker is restarted or
+    /// removed. A draining broker accepts no new clients and restarts only when empty. No effect
+    /// without another broker. 0: enough to move all clients in ten minutes, and at least 200.
     #[schemars(range(min = 0, max = 100_000))]
     pub clients_moved_per_second: u32,
-    /// Whether clients are moved after a rollout, a drain or a change of replicas, until each broker is
-    /// within 20 % of its share. A pause and closed maintenance windows hold that back.
+    /// Whether to rebalance clients after a rollout, drain or scaling, until each broker is within
+    /// 20 % of its share. Respects `paused` and maintenance windows.
     pub rebalance: bool,
-    /// How long a replaced broker must be well before the next one.
+    /// How long an updated broker must be healthy before the rollout continues.
     #[schemars(schema_with = "schema::duration")]
     pub minimum_stable: String,
-    /// How long a replaced broker may take to become ready, the pull of its image included. A broker
-    /// that crashes, has no image or turns clients away fails after 30 seconds, if that is sooner.
+    /// How long an updated broker may take to become ready, including the image pull. A broker that
+    /// crashes, lacks its image or rejects clients fails after at most 30 seconds.
     #[schemars(schema_with = "schema::duration")]
     pub progress_deadline: String,
-    /// What is done when a replaced broker fails. Revert restores the version, image, resources,
-    /// podTemplate and brokerConfig that ran before, and leaves the spec as it is. Stop leaves the
-    /// failed broker for you to look at.
+    /// The action when an updated broker fails. Revert rolls back version, image, resources,
+    /// podTemplate and brokerConfig without changing the spec. Stop leaves the failed broker for
+    /// inspection.
     pub on_failure: OnFailure,
-    /// Raise this number to try a reverted or refused version again.
+    /// Increment to retry a version that was rolled back or rejected.
     #[schemars(range(max = 1_000_000))]
     pub attempt: u32,
-    /// Whether the cluster stays at its present feature level, so that an upgrade can be taken back.
-    /// Setting it and taking it away each restart the brokers, one at a time.
+    /// Pins the current feature level, so that an upgrade can be rolled back. Changing this field
+    /// triggers a rolling update.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hold_feature_level: bool,
-    /// When brokers may be restarted; default: at any time. Repairs and reverts don't wait.
+    /// When brokers may be restarted; default: any time. Repairs and rollbacks do not wait.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub maintenance_windows: Vec<MaintenanceWindow>,
 }
 
-/// A recurring time in which brokers may be restarted.
+/// A recurring period in which brokers may be restarted.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {
     /// When the window opens, as a cron schedule: `0 2 * * SAT` is each Saturday at 02:00.
     #[schemars(length(min = 1, max = 128))]
     pub schedule: String,
-    /// How long it stays open; at least a minute.
+    /// The window's length; at least a minute.
     #[schemars(schema_with = "schema::duration")]
     pub duration: String,
     /// The schedule's time zone, such as Europe/Berlin; default: UTC.
@@ -76,10 +75,10 @@ impl Default for Rollout {
     }
 }
 
-/// What is done when a rollout fails.
+/// The action when a rollout fails.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnFailure {
-    /// The brokers go back to the version before.
+    /// Rolls back to the previous version.
     Revert,
     /// The rollout stops.
     Stop,

@@ -1,51 +1,52 @@
-//! What an MqttCluster's status says. Pure.
+//! The status types of an MqttCluster. Pure.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What is true of a cluster now.
+/// The observed state of an MqttCluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MqttClusterStatus {
-    /// The generation of the spec that this status speaks about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The identity of the cluster, issued once and never changed.
+    /// The immutable cluster ID.
     #[serde(rename = "clusterID", skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// Whether the brokers' group was founded: from then on a broker with an empty disk joins it.
+    /// Whether the Raft group has been bootstrapped. If so, brokers with empty disks join it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub founded: bool,
     /// The version that every broker runs; unchanged while they differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The version that the brokers are being brought to; absent when they all run it.
+    /// The version being rolled out; unset once all brokers run it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_version: Option<String>,
-    /// The feature level of the cluster's data. It never falls, and a version that doesn't support it
-    /// can't run here.
+    /// The feature level of the cluster's data. It never decreases, and broker versions must
+    /// support it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feature_level: Option<i64>,
-    /// The highest feature level that every broker supports. The level rises to it unless it is held.
+    /// The highest feature level that all brokers support. It is adopted unless the level is
+    /// pinned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub supported_feature_level: Option<i64>,
-    /// The namespace of the operator that wrote this status. Its Lease tells whether it still runs.
+    /// The namespace of the managing operator, whose Lease shows whether it is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub operator_namespace: Option<String>,
-    /// How many brokers there are.
+    /// The current number of brokers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
-    /// How many brokers serve, of how many wanted, as `3/3`.
+    /// Serving and desired brokers, such as `3/3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_brokers: Option<String>,
     /// The label selector of the brokers' pods, for autoscalers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// How many MQTT clients are connected to all brokers.
+    /// The total number of connected MQTT clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<i64>,
-    /// How full the fullest broker is, in steps of 10%, as `queues 40%, disk 10%`.
+    /// The fullest broker's usage in 10% steps, such as `queues 40%, disk 10%`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub capacity: Option<String>,
     /// What would break first, and when, if the operator stopped now.
@@ -64,30 +65,30 @@ pub struct MqttClusterStatus {
     /// The policy that every serving broker enforces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<PolicyReport>,
-    /// Where clients connect.
+    /// Client endpoints.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
-    /// Where the console's own port is: the Service of `spec.console`, or each broker in laptop mode.
+    /// Console URLs: the `spec.console` Service, or each broker in local mode.
     #[serde(rename = "consoleURLs", skip_serializing_if = "Vec::is_empty")]
     pub console_urls: Vec<String>,
-    /// The Secret with `ca.crt`, which is all that a device needs to trust the brokers.
+    /// The Secret with the `ca.crt` that devices need to verify the brokers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_secret_name: Option<String>,
     /// The cluster's CAs and their rotation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authority: Option<super::AuthorityReport>,
-    /// What will be done next, to which broker and why.
+    /// The operator's next planned steps.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub plan: Vec<PlannedStep>,
 }
 
-/// What one broker reports.
+/// The status of one broker.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BrokerReport {
-    /// The broker's name, as `fleet-0`.
+    /// The broker name, such as `fleet-0`.
     pub name: String,
-    /// The Raft node id in hex; absent until the broker answers.
+    /// The Raft node ID in hex; unset until the broker responds.
     #[serde(rename = "nodeID", skip_serializing_if = "Option::is_none")]
     pub node_id: Option<String>,
     /// Leader, Follower, Learner, None or Unreachable.
@@ -96,28 +97,28 @@ pub struct BrokerReport {
     /// Uninitialised, Joining, Serving or Draining.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// The version it runs.
+    /// The running version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// The policy revision that it enforces, short.
+    /// The abbreviated policy revision that the broker enforces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_revision: Option<String>,
-    /// How many MQTT clients are connected to it.
+    /// The number of connected MQTT clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<i64>,
-    /// When the certificate that it serves ends.
+    /// When the server certificate expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate_not_after: Option<Time>,
 }
 
-/// How long a cluster lasts without its operator.
+/// How long a cluster can run without its operator.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct OperatorDownBudget {
     /// No certificate or CRL expires before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// What breaks then, and the certificate that causes it.
+    /// The first failure, and the certificate that causes it.
     pub breaks_first: String,
 }
 
@@ -130,20 +131,20 @@ impl std::fmt::Display for OperatorDownBudget {
     }
 }
 
-/// The policy that is in force.
+/// The active access policy.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PolicyReport {
-    /// The revision that every serving broker enforces, short; absent while they differ.
+    /// The abbreviated revision that all serving brokers enforce; unset while they differ.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// How many users it holds.
+    /// The number of users.
     pub users: i64,
-    /// How many rules it holds.
+    /// The number of ACL rules.
     pub rules: i64,
 }
 
-/// Where clients connect.
+/// A client endpoint.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Endpoint {
@@ -153,17 +154,17 @@ pub struct Endpoint {
     pub address: String,
 }
 
-/// A step that is about to be taken.
+/// A planned operator action.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct PlannedStep {
-    /// What will be done, such as Restart.
+    /// The action, such as Restart.
     pub action: String,
-    /// To which broker; absent where it concerns the cluster.
+    /// The affected broker; unset for cluster-wide actions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub broker: Option<String>,
-    /// Why, as one word.
+    /// A machine-readable reason.
     pub reason: String,
-    /// Why, or what is waited for, in words.
+    /// A human-readable reason, or what the step is waiting for.
     pub message: String,
 }

@@ -1,4 +1,4 @@
-//! Certificates of a cluster. Pure.
+//! `spec.tls`: certificate and CA settings. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,27 +7,27 @@ use super::Rotation;
 use crate::reference::{IssuerRef, KeyAlgorithm};
 use crate::schema;
 
-/// Certificates of a cluster.
+/// A cluster's certificate settings.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Tls {
-    /// Who issues them.
+    /// The issuing CA.
     pub authority: Authority,
-    /// Names in the server certificate beside those of the Services.
+    /// Server certificate names in addition to the Service names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::subject_alt_names")]
     pub subject_alt_names: Vec<String>,
-    /// Further certificate chains, which brokers show to clients that ask for their server names.
+    /// Additional certificate chains, selected by SNI.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub server_certificates: Vec<super::ServerCertificate>,
     /// Staples OCSP responses to the server certificates; default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ocsp_stapling: Option<super::OcspStapling>,
-    /// How long a certificate lives; it is renewed after two thirds.
+    /// The leaf certificate lifetime. Renewal is at two thirds of it.
     #[schemars(schema_with = "schema::lifetime")]
     pub leaf_lifetime: String,
-    /// Revoked client certificates, and the CRL for others.
+    /// Revoked client certificates and CRL publication.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revocation: Option<super::Revocation>,
 }
@@ -45,30 +45,30 @@ impl Default for Tls {
     }
 }
 
-/// Who issues the certificates: the operator itself unless one of these is named.
+/// The issuing CA. By default the operator generates one.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.secretName) || !has(self.issuerRef)",
-     "message": "authority takes secretName or issuerRef, not both: leave one out"},
+     "message": "authority accepts secretName or issuerRef, not both: remove one"},
     {"rule": "!has(self.keyAlgorithm) || has(self.issuerRef)",
-     "message": "keyAlgorithm needs issuerRef: name the issuer, or leave keyAlgorithm out"},
+     "message": "keyAlgorithm needs issuerRef: specify the issuer, or remove keyAlgorithm"},
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Authority {
-    /// Replaces CAs without cutting anybody off.
+    /// Rotates CAs without disconnecting clients.
     #[serde(skip_serializing_if = "Rotation::is_unset")]
     pub rotation: Rotation,
-    /// A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`), below which the operator makes its
+    /// A Secret with one CA (`tls.crt`, `tls.key`, `ca.crt`) that signs the operator's
     /// intermediates; or with `root.crt`, and `<purpose>.crt` and `<purpose>.key` for server, peer,
     /// client and admin. It needs the label `mqtt.dunlin.io/watch=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub secret_name: Option<String>,
-    /// A cert-manager issuer that signs an intermediate CA for this cluster. An ACME issuer can't:
-    /// name it in `serverCertificates`.
+    /// A cert-manager issuer that signs an intermediate CA for this cluster. For an ACME issuer,
+    /// use `serverCertificates`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// The key that cert-manager makes for that CA; default: EcdsaP256. A change rotates the CA.
+    /// The key algorithm of the cert-manager CA; default: EcdsaP256. A change rotates the CA.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_algorithm: Option<KeyAlgorithm>,
 }

@@ -1,4 +1,4 @@
-//! What a broker's pod runs on: image, resources, volume. Pure.
+//! Image, resource and storage settings of broker pods. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::reference::SecretName;
 use crate::schema;
 
-/// The image repository that is used unless another is named.
+/// The default broker image repository.
 pub const DEFAULT_IMAGE_REPOSITORY: &str = "ghcr.io/dunlin/mqtt-broker";
 
 /// The brokers' image.
@@ -19,11 +19,11 @@ pub struct Image {
     /// The repository, without tag and digest; the tag is the version.
     #[schemars(schema_with = "schema::image_repository")]
     pub repository: String,
-    /// The image's digest, which then decides instead of the tag.
+    /// The image digest, which overrides the tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::image_digest")]
     pub digest: Option<String>,
-    /// When the image is pulled.
+    /// The image pull policy.
     pub pull_policy: PullPolicy,
     /// Secrets for pulling the image.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -32,7 +32,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// The image of a version, with tag or digest.
+    /// Returns the image reference for a version, with tag or digest.
     #[must_use]
     pub fn reference(&self, version: &str) -> String {
         match &self.digest {
@@ -53,7 +53,7 @@ impl Default for Image {
     }
 }
 
-/// When an image is pulled.
+/// An image pull policy.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PullPolicy {
     /// At each start.
@@ -66,7 +66,7 @@ pub enum PullPolicy {
 }
 
 impl PullPolicy {
-    /// The name Kubernetes has for it.
+    /// Returns the Kubernetes API value.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -81,11 +81,11 @@ impl PullPolicy {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Resources {
-    /// What is set aside for it.
+    /// Resource requests.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::resource_amounts")]
     pub requests: BTreeMap<String, Quantity>,
-    /// What it may use at most.
+    /// Resource limits.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "schema::resource_amounts")]
     pub limits: BTreeMap<String, Quantity>,
@@ -96,20 +96,20 @@ pub struct Resources {
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "has(self.className) == has(oldSelf.className) && \
      (!has(self.className) || self.className == oldSelf.className)",
-     "message": "storage.className is fixed at creation: set it to what it was, or create another cluster"},
+     "message": "storage.className is fixed at creation: restore the previous value, or create another cluster"},
 ]))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Storage {
-    /// The size of each broker's volume. More lets the volumes grow, where their StorageClass can; less than they
-    /// have changes nothing.
+    /// The volume size per broker. Increasing it expands volumes if the StorageClass allows;
+    /// volumes never shrink.
     #[schemars(schema_with = "schema::volume_size")]
     pub size: String,
-    /// The storage class; default: the Kubernetes cluster's own.
+    /// The StorageClass; if unset, the default class.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::name")]
     pub class_name: Option<String>,
-    /// What becomes of the volumes, and with them of the cluster's certificate authority, when the MqttCluster is
-    /// deleted. A new one of the same name takes up what was retained.
+    /// Whether the volumes and CA are retained when the MqttCluster is deleted. A new cluster with
+    /// the same name reuses them.
     pub when_deleted: WhenDeleted,
 }
 
@@ -119,12 +119,12 @@ impl Default for Storage {
     }
 }
 
-/// What becomes of something when its owner is deleted.
+/// The retention policy for an object whose owner is deleted.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenDeleted {
-    /// It is kept.
+    /// Keeps the object.
     #[default]
     Retain,
-    /// It is deleted too.
+    /// Deletes the object.
     Delete,
 }

@@ -1,4 +1,4 @@
-//! A released type that the operator no longer uses. It stays for the users of this library.
+//! The `Integration` enum, unused by the operator but kept for API compatibility.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::IntegrationStatus;
 use crate::{MqttBridge, MqttRule, MqttSink};
 
-/// A sink, a bridge or a rule. [`crate::kinds`] has all kinds, also later ones.
+/// A sink, bridge or rule. See [`crate::kinds`] for all kinds, including newer ones.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Integration {
     /// An MqttSink.
@@ -20,7 +20,7 @@ pub enum Integration {
 }
 
 impl Integration {
-    /// Its kind, as in a manifest.
+    /// Returns the manifest kind.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -30,7 +30,7 @@ impl Integration {
         }
     }
 
-    /// Its metadata.
+    /// Returns the metadata.
     #[must_use]
     pub fn metadata(&self) -> &ObjectMeta {
         match self {
@@ -40,7 +40,7 @@ impl Integration {
         }
     }
 
-    /// Its metadata, for a change.
+    /// Returns the metadata mutably.
     #[must_use]
     pub fn metadata_mut(&mut self) -> &mut ObjectMeta {
         match self {
@@ -50,13 +50,13 @@ impl Integration {
         }
     }
 
-    /// Its name.
+    /// Returns the object name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.metadata().name.as_deref().unwrap_or_default()
     }
 
-    /// The name of its cluster.
+    /// Returns the cluster name.
     #[must_use]
     pub fn cluster(&self) -> &str {
         match self {
@@ -66,7 +66,7 @@ impl Integration {
         }
     }
 
-    /// Its status.
+    /// Returns the status.
     #[must_use]
     pub fn status(&self) -> Option<&IntegrationStatus> {
         match self {
@@ -76,7 +76,7 @@ impl Integration {
         }
     }
 
-    /// Its status, for a change.
+    /// Returns the status mutably.
     #[must_use]
     pub fn status_mut(&mut self) -> &mut Option<IntegrationStatus> {
         match self {
@@ -86,7 +86,7 @@ impl Integration {
         }
     }
 
-    /// The whole object.
+    /// Serialises the object to JSON.
     #[must_use]
     pub fn to_json(&self) -> Value {
         match self {

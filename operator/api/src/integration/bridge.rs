@@ -1,4 +1,4 @@
-//! `MqttBridge`: the connection to another broker. Pure.
+//! The `MqttBridge` resource: a bridge to a remote broker. Pure.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -10,14 +10,14 @@ use crate::remote::RemoteTls;
 use crate::schema;
 
 crate::crds::cluster_resource! {
-    /// The connection to another broker.
+    /// A bridge to a remote broker.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttBridge",
         plural = "mqttbridges",
         shortname = "mqb",
         status = "IntegrationStatus",
-        doc = "Carries messages to and from another broker.",
+        doc = "Forwards messages to and from a remote broker.",
         printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
         printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
         printcolumn(name = "Waiting", type_ = "integer", json_path = ".status.waiting"),
@@ -25,52 +25,53 @@ crate::crds::cluster_resource! {
     )]
     #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "!has(self.will) || self.notifications != 'Both'",
-         "message": "notifications Both needs the will for itself: leave will out, or use Local"},
+         "message": "notifications Both uses the connection's will: remove will, or use Local"},
     ]))]
     #[serde(rename_all = "camelCase")]
     pub struct MqttBridgeSpec {
-        /// The cluster that runs it.
+        /// The cluster that this resource belongs to.
         #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "self == oldSelf",
          "message": "clusterRef can't change: delete this object and create it for the other cluster"},
     ]))]
         pub cluster_ref: ClusterRef,
-        /// The far side.
+        /// The remote broker.
         pub remote: Remote,
-        /// What crosses the bridge. A bridge that only rules use needs none.
+        /// Topic mappings. A bridge used only by rules needs none.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schemars(length(min = 0, max = 1000))]
         pub topics: Vec<BridgeTopic>,
-        /// Where the state of the link is published, as a retained `1` or `0`.
+        /// Where the connection state is published, as a retained `1` or `0`.
         #[serde(default)]
         pub notifications: Notifications,
-        /// The topic of that state; default: `$SYS/broker/connection/CLIENT_ID/state`.
+        /// The connection state topic; default: `$SYS/broker/connection/CLIENT_ID/state`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::topic_name")]
         pub notification_topic: Option<String>,
-        /// Whether an outgoing topic that matches the state's topic carries the `1` of each connection.
+        /// Whether the state `1` is forwarded on connect if an outgoing filter matches its topic.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub forward_state: bool,
-        /// Whether the retained messages go out again when the far side has lost the session.
+        /// Whether retained messages are resent when the remote broker has lost the session.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub resend_retained: bool,
-        /// Whether outgoing messages are dropped while there is no connection. Those of rules still wait.
+        /// Whether outgoing messages are dropped while disconnected. Messages from rules stay
+        /// queued.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub drop_while_disconnected: bool,
-        /// The will on the far side.
+        /// The will on the remote broker.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub will: Option<Will>,
-        /// The limits of the waiting messages.
+        /// Queue limits.
         #[serde(default)]
         pub queue: Queue,
-        /// The topic of refused messages; default: `dead-letter/NAME`.
+        /// The dead-letter topic; default: `dead-letter/NAME`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::topic_name")]
         pub dead_letter_topic: Option<String>,
     }
 }
 
-/// The far side of a bridge.
+/// A bridge's remote broker.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.region) || self.profile == 'AwsIotCore'",
@@ -78,32 +79,32 @@ crate::crds::cluster_resource! {
     {"rule": "!has(self.policyName) || self.profile == 'AzureIotHub'",
      "message": "policyName needs profile AzureIotHub"},
     {"rule": "self.profile != 'AzureIotHub' || has(self.clientID)",
-     "message": "Azure IoT Hub needs the device's name: set clientID"},
+     "message": "Azure IoT Hub needs the device ID: set clientID"},
     {"rule": "self.profile != 'AzureIotHub' || !has(self.protocol) || self.protocol == 'V311'",
-     "message": "Azure IoT Hub speaks only V311: remove protocol"},
+     "message": "Azure IoT Hub supports only V311: remove protocol"},
     {"rule": "self.tls.mode != 'Disable' || !self.address.matches('^(mqtts|wss)://')",
-     "message": "the address asks for TLS: remove tls.mode Disable, or use mqtt:// or ws://"},
+     "message": "the address requires TLS: remove tls.mode Disable, or use mqtt:// or ws://"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Remote {
-    /// Its URL, with the scheme mqtt, mqtts, ws or wss.
+    /// The broker URL, with scheme mqtt, mqtts, ws or wss.
     #[schemars(schema_with = "schema::broker_url")]
     pub address: String,
     /// URLs that are tried when `address` fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::broker_urls")]
     pub fallback_addresses: Vec<String>,
-    /// Whether all addresses are equal. Otherwise `address` is preferred.
+    /// Whether all addresses have equal priority. Otherwise `address` is preferred.
     #[serde(default)]
     pub round_robin: bool,
-    /// The version of MQTT; default: V5, and V311 for Azure IoT Hub.
+    /// The MQTT version; default: V5, or V311 for Azure IoT Hub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
-    /// The limits and the login of a known service.
+    /// Preset limits and authentication for a cloud service.
     #[serde(default)]
     pub profile: Profile,
-    /// The client identifier. For Azure IoT Hub it is the device's. By default it is made from the
-    /// names of cluster and bridge.
+    /// The client ID (Azure IoT Hub: the device ID); default: derived from the cluster and bridge
+    /// names.
     #[serde(rename = "clientID")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<256>")]
@@ -117,14 +118,14 @@ pub struct Remote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<64>")]
     pub region: Option<String>,
-    /// AzureIotHub: the shared access policy, if the key is not the device's own.
+    /// AzureIotHub: the shared access policy; omit for a device key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<64>")]
     pub policy_name: Option<String>,
     /// TLS for mqtts and wss addresses.
     #[serde(default)]
     pub tls: RemoteTls,
-    /// The ALPN protocol; default: that of the profile, or none.
+    /// The ALPN protocol; default: the profile's, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<255>")]
     pub alpn: Option<String>,
@@ -132,10 +133,10 @@ pub struct Remote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<1, 65_535>")]
     pub keep_alive: Option<String>,
-    /// Whether the far side starts a new session at each connection.
+    /// Whether each connection starts a new remote session.
     #[serde(default)]
     pub clean_start: bool,
-    /// V5: how long the far side keeps the session; default: for ever, or 0s with `cleanStart`.
+    /// V5: the Session Expiry Interval; default: unlimited, or 0s with `cleanStart`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration")]
     pub session_expiry: Option<String>,
@@ -145,17 +146,17 @@ pub struct Remote {
     /// Whether outgoing messages keep RETAIN; default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outgoing_retain: Option<bool>,
-    /// The largest packet that is sent; default: what the far side or the profile allows.
+    /// Maximum outgoing packet size; default: the remote broker's or profile's limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]
     pub packet_bytes_max: Option<String>,
-    /// The most unacknowledged outgoing messages; default: what the far side or the profile allows.
+    /// Maximum in-flight outgoing messages; default: the remote broker's or profile's limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub inflight_max: Option<u16>,
 }
 
-/// A version of MQTT.
+/// An MQTT protocol version.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// 3.1.
@@ -166,7 +167,7 @@ pub enum Protocol {
     V5,
 }
 
-/// The service on the far side.
+/// The type of remote broker.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
     /// Any broker.
@@ -178,15 +179,15 @@ pub enum Profile {
     AzureIotHub,
 }
 
-/// Where a bridge publishes the state of its link.
+/// Where a bridge publishes its connection state.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Notifications {
     /// In this cluster.
     #[default]
     Local,
-    /// On both sides.
+    /// Locally and on the remote broker.
     Both,
-    /// Nowhere.
+    /// Disabled.
     None,
 }
 
@@ -194,7 +195,7 @@ pub enum Notifications {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Will {
-    /// The topic on the far side.
+    /// The topic on the remote broker.
     #[schemars(schema_with = "schema::topic_name")]
     pub topic: String,
     /// The payload.
@@ -210,17 +211,17 @@ pub struct Will {
     pub retain: bool,
 }
 
-/// Messages that cross. Each loses one side's prefix and gains the other's.
+/// A topic mapping. Forwarding replaces the source prefix with the destination prefix.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct BridgeTopic {
-    /// Which way they go.
+    /// The forwarding direction.
     #[serde(default)]
     pub direction: Direction,
-    /// The topic filter after the prefix. If it is empty, the two prefixes are whole topics.
+    /// The topic filter after the prefix. If empty, the prefixes are complete topics.
     #[schemars(schema_with = "schema::filter_after_prefix")]
     pub filter: String,
-    /// The highest QoS on the link; default: 1.
+    /// Maximum QoS over the bridge; default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 2))]
     pub qos: Option<u8>,
@@ -228,20 +229,20 @@ pub struct BridgeTopic {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bounded::<512>")]
     pub local_prefix: Option<String>,
-    /// The prefix on the far side.
+    /// The prefix on the remote broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bounded::<512>")]
     pub remote_prefix: Option<String>,
 }
 
-/// Which way messages cross a bridge.
+/// A bridge's forwarding direction.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Direction {
-    /// To the far side.
+    /// To the remote broker.
     #[default]
     Out,
-    /// From the far side.
+    /// From the remote broker.
     In,
-    /// Both ways.
+    /// Both directions.
     Both,
 }

@@ -1,4 +1,4 @@
-//! The kinds that take messages elsewhere: sinks, rules and bridges. Pure.
+//! The integration resources: sinks, rules and bridges. Pure.
 
 mod any;
 pub mod bridge;
@@ -12,15 +12,15 @@ use serde::{Deserialize, Serialize};
 use crate::schema;
 pub use any::Integration;
 
-/// The limits of a queue in the whole cluster.
+/// Cluster-wide queue limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Queue {
-    /// The most bytes, at least 1Ki; default: 1Gi.
+    /// Maximum bytes, at least 1Ki; default: 1Gi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]
     pub bytes_max: Option<String>,
-    /// The most messages; default: 1000000.
+    /// Maximum messages; default: 1000000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 100_000_000))]
     pub messages_max: Option<u64>,
@@ -32,43 +32,43 @@ pub struct Queue {
 /// Which message a full queue drops.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenFull {
-    /// The one that has waited longest.
+    /// The oldest message.
     #[default]
     DropOldest,
-    /// The one that arrives.
+    /// The incoming message.
     DropNewest,
 }
 
-/// The state of a sink, a rule or a bridge. A broker's share of `matched`, `delivered` and `failed`
-/// starts at 0 when it restarts.
+/// The observed state of a sink, rule or bridge. A broker's share of `matched`, `delivered` and
+/// `failed` resets when it restarts.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct IntegrationStatus {
     /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The policy revision with which this generation first became Ready, short.
+    /// The abbreviated policy revision at which this generation first became Ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Messages for which a rule's SQL gave a row.
+    /// Messages for which a rule's SQL returned a row.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub matched: Option<u64>,
-    /// Messages that the targets took. A sink counts rows.
+    /// Messages that the targets accepted. A sink counts rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delivered: Option<u64>,
-    /// Messages that were refused for good. A sink counts rows.
+    /// Messages that were permanently rejected. A sink counts rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<u64>,
-    /// Messages that the full queue dropped.
+    /// Messages dropped because the queue was full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dropped: Option<u64>,
     /// Messages in the queue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
-    /// When the oldest of them arrived.
+    /// The arrival time of the oldest message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_waiting: Option<Time>,
-    /// Messages of a rule's stream that it has not read yet.
+    /// Stream messages that the rule has not read yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream_lag: Option<u64>,
     /// Dead letters that can be sent again.

@@ -1,4 +1,4 @@
-//! `MqttRule`: which messages, and what becomes of them. Pure.
+//! The `MqttRule` resource: an SQL query over messages, and its actions. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ use crate::reference::ClusterRef;
 use crate::schema;
 
 crate::crds::cluster_resource! {
-    /// Which messages, and what becomes of them.
+    /// An SQL query over messages, and its actions.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttRule",
         plural = "mqttrules",
         shortname = "mqr",
         status = "IntegrationStatus",
-        doc = "Selects messages or events with SQL, and sends them on.",
+        doc = "Selects messages or events with SQL and forwards the results.",
         printcolumn(name = "Matched", type_ = "integer", json_path = ".status.matched"),
         printcolumn(name = "Delivered", type_ = "integer", json_path = ".status.delivered"),
         printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
@@ -28,7 +28,7 @@ crate::crds::cluster_resource! {
     )]
     #[serde(rename_all = "camelCase")]
     pub struct MqttRuleSpec {
-        /// The cluster that runs it.
+        /// The cluster that this resource belongs to.
         #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "self == oldSelf",
          "message": "clusterRef can't change: delete this object and create it for the other cluster"},
@@ -37,46 +37,46 @@ crate::crds::cluster_resource! {
         /// The query in EMQX's dialect, such as `SELECT payload.t AS t FROM "devices/+/telemetry"`.
         #[schemars(schema_with = "schema::text::<65_536>")]
         pub sql: String,
-        /// What is done with each row. In their texts, `${name}` stands for a selected field.
+        /// Actions run for each result row. `${name}` expands to a selected field.
         #[schemars(length(min = 1, max = 16))]
         pub actions: Vec<Action>,
-        /// Whether the targets get each publisher's messages in order. One broker at a time runs an
-        /// ordered rule.
+        /// Whether each publisher's messages are delivered in order. An ordered rule runs on one
+        /// broker at a time.
         #[serde(default)]
         pub ordered: bool,
-        /// The limits of the waiting messages.
+        /// Queue limits.
         #[serde(default)]
         pub queue: Queue,
-        /// The topic of refused messages; default: `dead-letter/NAME`.
+        /// The dead-letter topic; default: `dead-letter/NAME`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::topic_name")]
         pub dead_letter_topic: Option<String>,
-        /// A stream to read, so that the rule can start in the past; default: it gets live messages.
+        /// A stream to read, which allows replay; default: live messages.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub stream: Option<RuleStream>,
     }
 }
 
-/// What a rule does with a row: exactly one of these.
+/// An action run for each result row. Exactly one field must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.sink) ? 1 : 0) + (has(self.republish) ? 1 : 0) + (has(self.bridge) ? 1 : 0) == 1",
-     "message": "an action takes exactly one of sink, republish and bridge: start the next action with a dash"},
+     "message": "an action requires exactly one of sink, republish and bridge: start the next action with a dash"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Action {
-    /// Writes it to an MqttSink.
+    /// Writes the row to an MqttSink.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sink: Option<SinkAction>,
-    /// Publishes it in this cluster.
+    /// Publishes the row in this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub republish: Option<Publication>,
-    /// Publishes it on the far side of an MqttBridge.
+    /// Publishes the row to an MqttBridge's remote broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bridge: Option<BridgeAction>,
 }
 
-/// A message that is made from a row.
+/// A message built from a result row.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.qos) || !has(self.qosFrom)",
@@ -114,7 +114,7 @@ pub struct Publication {
     pub user_properties: BTreeMap<String, String>,
 }
 
-/// A message for the far side of a bridge. Its topic gets no prefix.
+/// A message for a bridge's remote broker. No topic prefix is added.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct BridgeAction {
@@ -145,7 +145,7 @@ pub struct SinkAction {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<1024>")]
     pub topic: Option<String>,
-    /// Kafka: the record's key; default: the publisher's client identifier.
+    /// Kafka: the record's key; default: the publisher's client ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bounded::<4096>")]
     pub key: Option<String>,
@@ -156,7 +156,7 @@ pub struct SinkAction {
     /// HTTP: the method; default: POST.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<HttpMethod>,
-    /// HTTP: the path and query that follow the sink's URL.
+    /// HTTP: the path and query appended to the sink's URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bounded::<4096>")]
     pub path: Option<String>,

@@ -1,4 +1,4 @@
-//! `MqttSink`: the connection to one system that rules write to. Pure.
+//! The `MqttSink` resource: an external system that rules write to. Pure.
 
 use kube::CustomResource;
 use schemars::JsonSchema;
@@ -11,7 +11,7 @@ use crate::remote::{RedisSentinel, RemoteTls};
 use crate::schema;
 
 crate::crds::cluster_resource! {
-    /// The connection to one system.
+    /// Connection settings for an external system.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttSink",
@@ -25,11 +25,11 @@ crate::crds::cluster_resource! {
     )]
     #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "(has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + (has(self.redis) ? 1 : 0) + (has(self.kafka) ? 1 : 0) + (has(self.http) ? 1 : 0) == 1",
-         "message": "a sink takes exactly one of postgresql, mysql, redis, kafka and http"},
+         "message": "a sink requires exactly one of postgresql, mysql, redis, kafka and http"},
     ]))]
     #[serde(rename_all = "camelCase")]
     pub struct MqttSinkSpec {
-        /// The cluster whose rules use it.
+        /// The cluster whose rules use this sink.
         #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "self == oldSelf",
          "message": "clusterRef can't change: delete this object and create it for the other cluster"},
@@ -53,11 +53,11 @@ crate::crds::cluster_resource! {
         /// A batch is written when it reaches one of these limits.
         #[serde(default)]
         pub batch: Batch,
-        /// The most connections of each broker; default: 4.
+        /// Maximum connections per broker; default: 4.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(range(min = 1, max = 256))]
         pub connections_max: Option<u16>,
-        /// How long the system may take to connect or answer; default: 15s.
+        /// The connect and request timeout; default: 15s.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::duration_within::<1, 600>")]
         pub timeout: Option<String>,
@@ -68,15 +68,15 @@ crate::crds::cluster_resource! {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Batch {
-    /// The most messages; default: 500.
+    /// Maximum messages; default: 500.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000))]
     pub messages_max: Option<u32>,
-    /// The most bytes, from 1Ki to 64Mi; default: 4Mi.
+    /// Maximum bytes, 1Ki to 64Mi; default: 4Mi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]
     pub bytes_max: Option<String>,
-    /// How long the first message waits for more; default: 20ms.
+    /// Maximum wait for a batch to fill; default: 20ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::short_duration")]
     pub linger: Option<String>,
@@ -94,38 +94,38 @@ pub struct SqlSink {
     pub database: String,
     /// A Secret with `username`, and with `password` or `tls.crt` and `tls.key`.
     pub credentials_secret_ref: SecretName,
-    /// TLS towards the server. It is on by default.
+    /// TLS settings. TLS is enabled by default.
     #[serde(default)]
     pub tls: RemoteTls,
 }
 
-/// A Redis server, a primary that Sentinels name, or a Redis Cluster.
+/// A Redis server, a Sentinel-managed primary, or a Redis Cluster.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)",
-     "message": "a Redis Cluster takes no sentinel, and only database 0"},
+     "message": "a Redis Cluster supports no sentinel, and only database 0"},
     {"rule": "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')",
      "message": "several addresses need cluster or sentinel"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct RedisSink {
-    /// `host` or `host:port`. With `cluster` or `sentinel`, several with commas between them.
+    /// `host` or `host:port`. With `cluster` or `sentinel`, a comma-separated list.
     #[schemars(schema_with = "schema::addresses")]
     pub address: String,
-    /// Whether the addresses are those of nodes of a Redis Cluster.
+    /// Whether `address` lists Redis Cluster nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// With this, the addresses are those of Sentinels.
+    /// Enables Redis Sentinel; `address` then lists the Sentinels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sentinel: Option<RedisSentinel>,
-    /// The number of the database.
+    /// The database number.
     #[serde(default)]
     #[schemars(range(min = 0, max = 65_535))]
     pub database: u16,
     /// A Secret with `password` and optionally `username`, or with `tls.crt` and `tls.key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret_ref: Option<SecretName>,
-    /// TLS towards the server. It is on by default.
+    /// TLS settings. TLS is enabled by default.
     #[serde(default)]
     pub tls: RemoteTls,
 }
@@ -146,11 +146,11 @@ pub struct KafkaSink {
     /// How batches are compressed.
     #[serde(default)]
     pub compression: Compression,
-    /// The largest produce request, from 1Ki to 64Mi; default: what Kafka accepts by default.
+    /// Maximum produce request size, 1Ki to 64Mi; default: Kafka's default limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::bytes")]
     pub request_bytes_max: Option<String>,
-    /// TLS towards the server. It is on by default.
+    /// TLS settings. TLS is enabled by default.
     #[serde(default)]
     pub tls: RemoteTls,
 }
@@ -158,7 +158,7 @@ pub struct KafkaSink {
 /// How batches for Kafka are compressed.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Compression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// With gzip.
@@ -167,7 +167,7 @@ pub enum Compression {
     Snappy,
 }
 
-/// How a Kafka user logs in.
+/// The SASL mechanism for Kafka.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SaslMechanism {
     /// PLAIN.
@@ -183,7 +183,7 @@ pub enum SaslMechanism {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct HttpSink {
-    /// The URL. An action's path follows it. `http://` needs `tls.mode: Disable`.
+    /// The base URL, to which an action's path is appended. `http://` needs `tls.mode: Disable`.
     #[schemars(schema_with = "schema::url")]
     pub url: String,
     /// A Secret with `username` and `password` for Basic authentication, or with `tls.crt` and
@@ -193,14 +193,14 @@ pub struct HttpSink {
     /// A token for `Authorization: Bearer`; default key: `token`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bearer_token_secret_ref: Option<SecretKeyRef>,
-    /// More headers of each request.
+    /// Additional request headers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 0, max = 16))]
     pub headers: Vec<HttpHeader>,
-    /// Whether one request carries many bodies, as a JSON array.
+    /// Whether to batch bodies into one request, as a JSON array.
     #[serde(default)]
     pub json_array: bool,
-    /// TLS towards the server. It is on by default.
+    /// TLS settings. TLS is enabled by default.
     #[serde(default)]
     pub tls: RemoteTls,
 }

@@ -1,4 +1,4 @@
-//! `MqttExtension`: a WebAssembly module that the brokers call at their hooks. Pure.
+//! The `MqttExtension` resource: a WebAssembly module that implements broker hooks. Pure.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use crate::schema;
 const FUEL_MAX: u32 = 4_000_000_000;
 
 crate::crds::cluster_resource! {
-    /// A WebAssembly module that the brokers call at their hooks.
+    /// A WebAssembly module that implements broker hooks.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttExtension",
         plural = "mqttextensions",
         shortname = "mqe",
         status = "MqttExtensionStatus",
-        doc = "Runs a WebAssembly module in the brokers, at the events of connections and messages.",
+        doc = "Runs a WebAssembly module in the brokers on connection and message events.",
         printcolumn(name = "Calls", type_ = "integer", json_path = ".status.calls"),
         printcolumn(name = "Failures", type_ = "integer", json_path = ".status.failures"),
         printcolumn(name = "Digest", type_ = "string", priority = 1, json_path = ".status.digest"),
@@ -29,46 +29,46 @@ crate::crds::cluster_resource! {
     )]
     #[serde(rename_all = "camelCase")]
     pub struct MqttExtensionSpec {
-        /// The cluster that runs it.
+        /// The cluster that this resource belongs to.
         #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "self == oldSelf",
          "message": "clusterRef can't change: delete this object and create it for the other cluster"},
     ]))]
         pub cluster_ref: ClusterRef,
-        /// Where the module comes from: exactly one of `configMapRef`, `url`, `image` and `file`.
+        /// The module source: exactly one of `configMapRef`, `url`, `image` and `file`.
         pub module: Module,
-        /// The topic filters for the hooks `publish` and `deliver`; default: `#`.
+        /// Topic filters for the `publish` and `deliver` hooks; default: `#`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schemars(schema_with = "filters")]
         pub topics: Vec<String>,
-        /// The events for the hook `event`, as rules name them: `$events/client_connected`.
+        /// Event topics for the `event` hook, as in rules: `$events/client_connected`.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schemars(schema_with = "texts::<64>")]
         pub events: Vec<String>,
-        /// The seconds between two calls of the hook `timer`; default: 60.
+        /// The `timer` hook's interval in seconds; default: 60.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(range(min = 1, max = 86_400))]
         pub timer_seconds: Option<u32>,
-        /// Texts that the module can read, of 256 KiB together.
+        /// Strings that the module can read, up to 256 KiB in total.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         #[schemars(schema_with = "settings")]
         pub settings: BTreeMap<String, String>,
         /// A Secret with up to 64 entries, which the module can read by their keys.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub secret_ref: Option<SecretName>,
-        /// What the module may do beside answering. By default nothing.
+        /// Host services that the module may use; default: none.
         #[serde(default)]
         pub allow: Grants,
-        /// How the servers of `allow.http` are verified.
+        /// TLS settings for the servers in `allow.http`.
         #[serde(default)]
         pub tls: RemoteTls,
-        /// What one call may use.
+        /// Resource limits.
         #[serde(default)]
         pub limits: Limits,
-        /// What follows when a call fails.
+        /// The action when a hook call fails.
         #[serde(default)]
         pub on_failure: OnFailure,
-        /// Extensions run from the lowest order to the highest, and then by name.
+        /// Execution order: lowest first, then by name.
         #[serde(default)]
         pub order: i32,
     }
@@ -79,11 +79,11 @@ crate::crds::cluster_resource! {
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.configMapRef) ? 1 : 0) + (has(self.url) ? 1 : 0) + \
          (has(self.image) ? 1 : 0) + (has(self.file) ? 1 : 0) == 1",
-     "message": "a module takes exactly one of configMapRef, url, image and file"},
+     "message": "a module requires exactly one of configMapRef, url, image and file"},
     {"rule": "!has(self.url) || has(self.sha256)",
-     "message": "url needs sha256: give the digest that sha256sum prints for the module"},
+     "message": "url needs sha256: specify the digest that sha256sum prints for the module"},
     {"rule": "has(self.image) || !has(self.pullSecrets)",
-     "message": "pullSecrets are only for an image: leave them out"},
+     "message": "pullSecrets are only for an image: remove them"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct Module {
@@ -100,22 +100,22 @@ pub struct Module {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<512>")]
     pub image: Option<String>,
-    /// A file, relative to the folder of the manifests. Only laptop mode reads it.
+    /// A file path, relative to this manifest's directory. Local mode only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<1_024>")]
     pub file: Option<String>,
-    /// The SHA-256 that the module must have, in hexadecimal.
+    /// The module's expected SHA-256, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "sha256")]
     pub sha256: Option<String>,
-    /// Secrets of the type `kubernetes.io/dockerconfigjson`. The first login for the registry counts.
+    /// `kubernetes.io/dockerconfigjson` Secrets. The first credentials for the registry are used.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub pull_secrets: Vec<SecretName>,
-    /// Trust anchors in PEM for `url` or `image`, in place of the public CAs; default key: `ca.crt`.
+    /// PEM CA certificates for `url` or `image`, replacing the public CAs; default key: `ca.crt`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_secret_ref: Option<SecretKeyRef>,
-    /// Allows a `url` with `http`, and asks the registry of `image` without TLS.
+    /// Allows an `http` URL, and pulls `image` without TLS.
     #[serde(default)]
     pub acknowledge_plaintext: bool,
 }
@@ -123,34 +123,34 @@ pub struct Module {
 /// The services that an extension may use.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grants {
-    /// It may write lines to the log.
+    /// Allows writing log lines.
     #[serde(default)]
     pub log: bool,
-    /// It may keep up to 32 numbers, which become metrics.
+    /// Allows exporting up to 32 metrics.
     #[serde(default)]
     pub metrics: bool,
-    /// It may read and write the attributes of connections.
+    /// Allows reading and writing connection attributes.
     #[serde(default)]
     pub attributes: bool,
-    /// It sees the credentials of users without a record, and may let them in.
+    /// Allows reading the credentials of, and authenticating, users that are not built in.
     #[serde(default)]
     pub logins: bool,
-    /// It may disconnect any client.
+    /// Allows disconnecting any client.
     #[serde(default)]
     pub disconnect: bool,
-    /// Topic filters. It may publish to these topics, and move messages to them.
+    /// Topic filters to which the module may publish or redirect messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "filters")]
     pub publish: Vec<String>,
-    /// Topic filters whose retained messages it may read.
+    /// Topic filters whose retained messages the module may read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "filters")]
     pub retained: Vec<String>,
-    /// Servers that it may call, as `host` or `host:port` for HTTPS, or with `http://` for plain HTTP.
+    /// Allowed servers, as `host` or `host:port` for HTTPS, or with `http://` for plain HTTP.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "texts::<272>")]
     pub http: Vec<String>,
-    /// The size of its key-value store on each broker, up to `256Mi`; default: it has none.
+    /// The key-value store's size per broker, up to `256Mi`; default: no store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "kibibytes_from::<0>")]
     pub store: Option<String>,
@@ -159,54 +159,55 @@ pub struct Grants {
 /// The limits of an extension.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
-    /// The memory of one instance, `64Ki` to `256Mi`; default: `16Mi`.
+    /// Memory per instance, `64Ki` to `256Mi`; default: `16Mi`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "kibibytes_from::<64>")]
     pub memory: Option<String>,
-    /// The fuel of one call, about one unit for each instruction; default: 100,000,000.
+    /// Fuel per call, about one unit per instruction; default: 100,000,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1_000, max = FUEL_MAX))]
     pub fuel: Option<u32>,
-    /// The time of one call with all its waits, `10ms` to `5m`; default: `5s`.
+    /// Separately limits the wait for an instance, the call with its HTTP requests, and its
+    /// publishes: `10ms` to `5m`; default: `5s`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "timeout")]
     pub timeout: Option<String>,
-    /// The instances on a broker beside one for each worker; default: 8.
+    /// Instances per broker in addition to one per worker; default: 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub concurrency: Option<u32>,
 }
 
-/// What follows when a call fails.
+/// The action when a hook call fails.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnFailure {
-    /// The message, subscription or client is refused.
+    /// Rejects the message, subscription or client.
     #[default]
     Refuse,
-    /// It goes on as if the extension were not there.
+    /// Skips the extension and continues.
     Continue,
 }
 
-/// The state of an extension. A broker's share of the counters starts at 0 when it restarts.
+/// The observed state of an extension. A broker's share of the counters resets on restart.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MqttExtensionStatus {
     /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The policy revision with which this generation first became Ready, short.
+    /// The abbreviated policy revision at which this generation first became Ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// The SHA-256 of the module that the brokers run. It is absent while they differ.
+    /// The SHA-256 of the running module; unset while brokers differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// The hooks of that module.
+    /// The hooks that the module exports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<String>,
-    /// Calls of its hooks.
+    /// Total hook calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
-    /// Calls that refused something.
+    /// Calls that rejected an operation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusals: Option<u64>,
     /// Calls that failed.

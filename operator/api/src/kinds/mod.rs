@@ -1,7 +1,7 @@
-//! The table of kinds. Pure.
+//! The registry of custom resource kinds. Pure.
 //!
-//! A *declared* kind is one whose objects each become one record of the brokers. Clusters, users,
-//! ACLs and backups have code of their own. `docs/develop/adding-a-kind.md` shows how to add a kind.
+//! Each object of a *declared* kind maps to one broker record. Clusters, users, ACLs and backups
+//! have dedicated code. `docs/develop/extending.md#add-a-custom-resource` shows how to add a kind.
 
 pub mod extension;
 pub mod schema;
@@ -23,9 +23,9 @@ use crate::admit::Admission;
 use crate::latest::MqttCluster;
 use crate::{MqttAcl, MqttBackup, MqttUser, crd};
 
-/// An array with the value of an expression for each declared kind, which has one line here.
+/// Evaluates an expression for each declared kind and returns an array.
 ///
-/// `each_declared!(K => crd::<K>())` gives their CRDs.
+/// `each_declared!(K => crd::<K>())` returns their CRDs.
 #[macro_export]
 #[rustfmt::skip]
 macro_rules! each_declared {
@@ -57,11 +57,11 @@ pub static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| {
 pub struct Kind {
     /// Its group, version, name and plural.
     pub resource: ApiResource,
-    /// Its short name, as `mqs`.
+    /// The short name, such as `mqs`.
     pub short: &'static str,
-    /// Makes its CustomResourceDefinition.
+    /// Builds the CustomResourceDefinition.
     pub crd: fn() -> CustomResourceDefinition,
-    /// Checks its manifests.
+    /// Validates manifests of this kind.
     pub admission: Admission,
 }
 
@@ -71,47 +71,47 @@ impl Kind {
         Self { resource: K::api_resource(), short, crd: crd::<K>, admission: Admission::of::<K>() }
     }
 
-    /// The kind of the type `K`.
+    /// Returns the kind of type `K`.
     ///
     /// # Panics
-    /// The table lacks it.
+    /// If `K` is not registered.
     #[must_use]
     pub fn of<K: Namespaced + CustomResourceExt>() -> &'static Self {
         Self::named(&K::kind(&())).expect("each custom resource has a line in the table")
     }
 
-    /// The kind that a manifest's `kind` names.
+    /// Looks up a kind by a manifest's `kind` value.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         KINDS.iter().find(|kind| kind.name() == name)
     }
 
-    /// Its name in a manifest, as `MqttSink`.
+    /// The name in manifests, such as `MqttSink`.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.resource.kind
     }
 
-    /// Its name in the plugin's commands, as `sink`.
+    /// The name in plugin commands, such as `sink`.
     #[must_use]
     pub fn word(&self) -> String {
         self.name().trim_start_matches("Mqtt").to_lowercase()
     }
 
-    /// Whether kubectl takes this lower-case word for it.
+    /// Whether kubectl accepts this lower-case name for the kind.
     #[must_use]
     pub fn is_called(&self, word: &str) -> bool {
         [self.short, &self.resource.plural, &self.name().to_lowercase()].contains(&word)
     }
 }
 
-/// The names of all kinds, with commas between them.
+/// Returns all kind names, separated by commas.
 #[must_use]
 pub fn names() -> String {
     KINDS.iter().map(Kind::name).collect::<Vec<_>>().join(", ")
 }
 
-/// The type of a namespaced kind, ours or Kubernetes' own. It can be cached and applied.
+/// A namespaced resource type, custom or built-in, that can be cached and applied.
 pub trait Namespaced:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone

@@ -1,4 +1,4 @@
-//! `MqttSchema`: what the payloads of some topics must look like. Pure.
+//! The `MqttSchema` resource: payload validation for a set of topics. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,18 @@ use serde_json::Value;
 use crate::reference::{ClusterRef, ConfigMapKeyRef};
 use crate::schema;
 
-/// A schema has at most this size with all its definitions.
+/// Maximum size of a schema, including all its definitions.
 const DEFINITION_BYTES_MAX: u32 = 1 << 20;
 
 crate::crds::cluster_resource! {
-    /// What the payloads of some topics must look like.
+    /// A payload schema for a set of topics.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttSchema",
         plural = "mqttschemas",
         shortname = "mqsc",
         status = "MqttSchemaStatus",
-        doc = "Checks the payloads of some topics before anybody receives them.",
+        doc = "Validates message payloads on selected topics before delivery.",
         printcolumn(name = "Action", type_ = "string", json_path = ".spec.onFailure.action"),
         printcolumn(name = "Passed", type_ = "integer", json_path = ".status.passed"),
         printcolumn(name = "Failed", type_ = "integer", json_path = ".status.failed"),
@@ -35,31 +35,31 @@ crate::crds::cluster_resource! {
     )]
     #[serde(rename_all = "camelCase")]
     pub struct MqttSchemaSpec {
-        /// The cluster that enforces it.
+        /// The cluster that enforces this schema.
         #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "self == oldSelf",
          "message": "clusterRef can't change: delete this object and create it for the other cluster"},
     ]))]
         pub cluster_ref: ClusterRef,
-        /// The topic filters whose messages are checked. Without any, only rules use the schema.
+        /// The topic filters to validate. If empty, only rules use the schema.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schemars(schema_with = "topics")]
         pub topics: Vec<String>,
-        /// A message passes if it fits any version that is not retired. Without any, every payload fits.
+        /// A message must match a version that is not retired. If empty, all payloads are valid.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schemars(length(max = 32))]
         pub versions: Vec<Version>,
-        /// What a new version must keep.
+        /// The compatibility required of new versions.
         #[serde(default)]
         pub compatibility: Compatibility,
-        /// What becomes of a message that fails.
+        /// Handling of invalid messages.
         #[serde(default)]
         pub on_failure: OnFailure,
-        /// A `SELECT` without `FROM`, which changes each message that passes.
+        /// A `SELECT` without `FROM` that transforms each valid message.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schemars(schema_with = "schema::text::<65_536>")]
         pub transform: Option<String>,
-        /// The checks of what one connection publishes to these topics.
+        /// Per-connection publishing checks.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub behaviour: Option<Behaviour>,
     }
@@ -83,22 +83,22 @@ impl MqttSchemaSpec {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Version {
-    /// Its number.
+    /// The version number.
     #[schemars(range(min = 1, max = 1_000_000_000))]
     pub version: u32,
-    /// Whether messages no longer pass by it. Later versions are still compared with it.
+    /// Excludes the version from message validation, but not from compatibility checks.
     #[serde(default)]
     pub retired: bool,
-    /// A JSON Schema of the drafts 4 to 2020-12: the schema itself, its text in JSON or YAML, or
-    /// `{configMapRef: {name, key}}`.
+    /// A JSON Schema (draft 4 to 2020-12): inline, as a JSON or YAML string, or `{configMapRef:
+    /// {name, key}}`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "definition")]
     pub json_schema: Option<Value>,
-    /// A message of Protocol Buffers 2 or 3.
+    /// A Protocol Buffers 2 or 3 message type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protobuf: Option<Protobuf>,
-    /// An Avro schema: the schema itself, its text in JSON or YAML, or `{configMapRef: {name, key}}`.
-    /// Give it as text if it has `default: null`, which a client-side `kubectl apply` drops.
+    /// An Avro schema: inline, as a JSON or YAML string, or `{configMapRef: {name, key}}`. Use a
+    /// string if it has `default: null`, which client-side `kubectl apply` drops.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "definition")]
     pub avro: Option<Value>,
@@ -107,11 +107,11 @@ pub struct Version {
     pub sparkplug_b: Option<SparkplugB>,
 }
 
-/// A message of Protocol Buffers, from `source`, `descriptorSet` or `configMapRef`.
+/// A Protocol Buffers message type, from `source`, `descriptorSet` or `configMapRef`.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Protobuf {
-    /// The message's name. It may be left out if the file declares only one.
+    /// The message type; optional if the file declares only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<512>")]
     pub message: Option<String>,
@@ -119,39 +119,39 @@ pub struct Protobuf {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = DEFINITION_BYTES_MAX))]
     pub source: Option<String>,
-    /// The texts of the files that it imports, by their names. Google's well-known types need none.
+    /// The contents of imported files, by name. Google's well-known types are built in.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "imports")]
     pub imports: BTreeMap<String, String>,
-    /// A descriptor set in Base64, as `protoc --include_imports --descriptor_set_out` writes it.
+    /// A Base64 descriptor set from `protoc --include_imports --descriptor_set_out`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = DEFINITION_BYTES_MAX))]
     pub descriptor_set: Option<String>,
-    /// A ConfigMap with a `.proto` file or a descriptor set. Its other keys are the imports. Beside
-    /// `source`, it gives only the imports.
+    /// A ConfigMap with a `.proto` file or descriptor set; its other keys are imports. With
+    /// `source`, it supplies only imports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config_map_ref: Option<ConfigMapKeyRef>,
-    /// Whether fields pass that the message doesn't declare.
+    /// Whether undeclared fields are accepted.
     #[serde(default)]
     pub allow_unknown_fields: bool,
 }
 
-/// The payloads of Sparkplug B.
+/// Sparkplug B payloads.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("maxProperties" = 0))]
 pub struct SparkplugB {}
 
-/// What a version must keep of the one before it. A transitive level covers all earlier versions.
+/// Required compatibility with the previous version, or with all earlier ones if transitive.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Compatibility {
-    /// Nothing.
+    /// No compatibility check.
     None,
-    /// It reads what the earlier version wrote.
+    /// The new version can read the previous version's data.
     #[default]
     Backward,
-    /// The earlier version reads what it writes.
+    /// The previous version can read the new version's data.
     Forward,
-    /// Both.
+    /// Both backward and forward.
     Full,
     /// As `Backward`, for all earlier versions.
     BackwardTransitive,
@@ -161,77 +161,77 @@ pub enum Compatibility {
     FullTransitive,
 }
 
-/// What becomes of a message that fails.
+/// Handling of invalid messages.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "has(self.topic) == (self.action == 'Divert')",
      "message": "the action Divert needs a topic, and the other actions take none"},
 ]))]
 pub struct OnFailure {
-    /// The outcome.
+    /// The action for an invalid message.
     #[serde(default)]
     pub action: FailureAction,
-    /// Where `Divert` publishes it. `${topic}`, `${clientid}` and `${username}` are replaced.
+    /// The topic for `Divert`. `${topic}`, `${clientid}` and `${username}` are expanded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::topic_name")]
     pub topic: Option<String>,
 }
 
-/// The outcome of a message that fails.
+/// The action for an invalid message.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FailureAction {
-    /// Nobody gets it, and its publisher learns why.
+    /// Rejects the message and reports the reason to the publisher.
     #[default]
     Refuse,
-    /// It goes to another topic, with the reason as a user property.
+    /// Publishes the message to another topic, with the reason as a user property.
     Divert,
-    /// It is delivered with the reason as a user property, and kept for review.
+    /// Delivers the message with the reason as a user property, and stores it for review.
     Flag,
-    /// Nobody gets it, and its publisher's connection is closed.
+    /// Rejects the message and disconnects the publisher.
     Disconnect,
 }
 
-/// The checks of what one connection publishes.
+/// Per-connection publishing checks.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Behaviour {
-    /// Whether a message fails that has the topic and payload of the one before it.
+    /// Whether a message is invalid if it repeats the previous topic and payload.
     #[serde(default)]
     pub forbid_repeats: bool,
-    /// A connection that ends with fewer messages counts as a failure.
+    /// Minimum messages per connection; closing with fewer counts as a failure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages_min: Option<u64>,
-    /// Every message after so many fails.
+    /// Maximum messages per connection; further messages are invalid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages_max: Option<u64>,
 }
 
-/// The state of a schema. A broker's share of the counters starts at 0 when it restarts.
+/// The observed state of a schema. A broker's share of the counters resets on restart.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MqttSchemaStatus {
     /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The policy revision with which this generation first became Ready, short.
+    /// The abbreviated policy revision at which this generation first became Ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// The versions in force. A message counts for the highest version that it fits.
+    /// The active versions. A message is counted under the highest version that it matches.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub versions: Vec<VersionStatus>,
-    /// Messages that passed.
+    /// Messages that passed validation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passed: Option<u64>,
-    /// All failures.
+    /// Total validation failures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<u64>,
-    /// Flagged messages that wait for review.
+    /// Flagged messages awaiting review.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flagged: Option<u64>,
-    /// The newest failure. It quotes no payload.
+    /// The latest failure, without payload data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<Failure>,
-    /// Accepted changes between versions that may break a reader, and keywords that check nothing.
+    /// Accepted version changes that may break consumers, and keywords that have no effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Ready, Compiled and Running.
@@ -240,33 +240,33 @@ pub struct MqttSchemaStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// The messages of one version.
+/// Statistics for one schema version.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct VersionStatus {
-    /// Its number.
+    /// The version number.
     pub version: u32,
-    /// Messages that passed by it.
+    /// Messages that matched this version.
     pub passed: u64,
-    /// When the last one came.
+    /// When a message last matched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Time>,
 }
 
-/// One failure.
+/// A validation failure.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 pub struct Failure {
-    /// When it happened.
+    /// The time of the failure.
     pub time: Time,
-    /// The start of the message's topic.
+    /// The topic, possibly truncated.
     pub topic: String,
-    /// The start of its publisher's client identifier.
+    /// The publisher's client ID, possibly truncated.
     #[serde(rename = "clientID")]
     pub client_id: String,
-    /// The field and its fault.
+    /// The invalid field and the error.
     pub reason: String,
-    /// What became of the message: Refused, Diverted, Flagged or Disconnected. Noted is a
-    /// connection that ended with too few.
+    /// Refused, Diverted, Flagged, Disconnected, or Noted (a connection closed with too few
+    /// messages).
     pub outcome: String,
 }
 
@@ -279,7 +279,7 @@ fn imports(generator: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "additionalProperties": text, "maxProperties": 100})
 }
 
-/// Any value, kept as it is. CEL can't see a field without a type, so the operator checks it.
+/// Preserves any value. CEL cannot access an untyped field, so the operator validates it.
 fn definition(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"x-kubernetes-preserve-unknown-fields": true})
 }

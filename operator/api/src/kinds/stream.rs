@@ -1,4 +1,4 @@
-//! `MqttStream`: messages that clients can read again. Pure.
+//! The `MqttStream` resource: a replayable message log. Pure.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::CustomResource;
@@ -9,14 +9,14 @@ use crate::reference::ClusterRef;
 use crate::schema;
 
 crate::crds::cluster_resource! {
-    /// Which messages are kept, and for how long. Deleting the object deletes them.
+    /// A stream's topics and retention. Deleting the object deletes its messages.
     #[derive(CustomResource, JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
     #[kube(
         kind = "MqttStream",
         plural = "mqttstreams",
         shortname = "mqst",
         status = "MqttStreamStatus",
-        doc = "Keeps the messages of some topics in one order, so that clients and rules can read the past.",
+        doc = "Stores messages on selected topics in order, for clients and rules to replay.",
         printcolumn(name = "Messages", type_ = "integer", json_path = ".status.messages"),
         printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
         printcolumn(name = "Limit", type_ = "string", json_path = ".spec.retention.bytes"),
@@ -25,21 +25,22 @@ crate::crds::cluster_resource! {
     )]
     #[serde(rename_all = "camelCase")]
     pub struct MqttStreamSpec {
-        /// The cluster that keeps it.
+        /// The cluster that stores this stream.
         #[schemars(extend("x-kubernetes-validations" = [
         {"rule": "self == oldSelf",
          "message": "clusterRef can't change: delete this object and create it for the other cluster"},
     ]))]
         pub cluster_ref: ClusterRef,
-        /// The filters of the topics that it keeps, at any QoS.
+        /// Topic filters whose messages are stored, at any QoS.
         #[schemars(schema_with = "filters")]
         pub topics: Vec<String>,
-        /// How much it keeps. A lower limit removes old messages at once.
+        /// Retention limits. Lowering one deletes old messages immediately, except that a lower
+        /// `bytes` deletes nothing with `whenFull: Refuse`.
         pub retention: Retention,
-        /// What happens at `retention.bytes`.
+        /// The action when `retention.bytes` is reached.
         #[serde(default)]
         pub when_full: WhenFull,
-        /// Groups that exist before their first member. A subscription creates any other group.
+        /// Consumer groups to create in advance. Others are created on subscription.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         #[schemars(length(max = 64))]
         #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -47,38 +48,38 @@ crate::crds::cluster_resource! {
     }
 }
 
-/// How much a stream keeps.
+/// A stream's retention limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
-    /// How long a message is kept, as `168h` or `7d`; default: no limit.
+    /// Maximum message age, such as `168h` or `7d`; default: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]
     pub age: Option<String>,
-    /// The most bytes on each broker, at least `64Ki`.
+    /// Maximum bytes per broker, at least `64Ki`.
     #[schemars(schema_with = "bytes")]
     pub bytes: String,
 }
 
-/// What a full stream does with a new message.
+/// How a full stream handles a new message.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenFull {
-    /// It drops its oldest messages.
+    /// Drops the oldest messages.
     #[default]
     DropOldest,
-    /// It refuses the publisher.
+    /// Rejects the new message.
     Refuse,
 }
 
-/// A group of readers that share a stream's messages.
+/// A consumer group, whose members share a stream's messages.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Group {
     /// The `GROUP` of `$share/GROUP/$stream/NAME/FILTER`.
     #[schemars(schema_with = "group_name")]
     pub name: String,
-    /// Where a new group begins: `first` (default), `new`, an age such as `-15m`, a time, or after
-    /// an identifier.
+    /// A new group's start position: `first` (default), `new`, an age such as `-15m`, a time, or a
+    /// message ID (exclusive).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "start")]
     pub start: Option<String>,
@@ -86,7 +87,7 @@ pub struct Group {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<1, 86_400>")]
     pub ack_timeout: Option<String>,
-    /// How often a message is handed out before the group gives up on it; default: 5.
+    /// Maximum delivery attempts per message; default: 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000))]
     pub tries_max: Option<u32>,
@@ -96,42 +97,42 @@ pub struct Group {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct RuleStream {
-    /// The MqttStream. It must keep all topics of the query.
+    /// The MqttStream name. The stream must cover all topics of the query.
     #[schemars(schema_with = "schema::name")]
     pub name: String,
-    /// Where the rule begins: `first` (default), `new`, an age such as `-15m`, a time, or after an
-    /// identifier.
+    /// The start position: `first` (default), `new`, an age such as `-15m`, a time, or a message ID
+    /// (exclusive).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "start")]
     pub start: Option<String>,
 }
 
-/// The state of a stream.
+/// The observed state of a stream.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct MqttStreamStatus {
     /// The generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// The policy revision with which this generation first became Ready, short.
+    /// The abbreviated policy revision at which this generation first became Ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// The messages that it holds.
+    /// The number of stored messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<u64>,
-    /// Their size on each broker.
+    /// The stored bytes per broker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// When the oldest of them arrived.
+    /// The arrival time of the oldest message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest: Option<Time>,
-    /// Messages that it has refused for lack of room.
+    /// Messages rejected for lack of storage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<u64>,
-    /// Its groups by name. Of more than 64, these are the ones with the highest lag.
+    /// Consumer groups by name, limited to the 64 with the highest lag.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub groups: Option<Vec<GroupStatus>>,
-    /// Settings that are in force, but may do harm.
+    /// Warnings about active settings that may cause problems.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Ready, Compiled, Running, QueueHasRoom and QueuesFit.
@@ -140,26 +141,27 @@ pub struct MqttStreamStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// The state of a group.
+/// The status of a consumer group.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupStatus {
-    /// Its name.
+    /// The group name.
     pub name: String,
-    /// Its members.
+    /// The number of members.
     pub members: u64,
-    /// The messages after its position, and those that wait for an acknowledgement.
+    /// Undelivered plus unacknowledged messages.
     pub lag: u64,
-    /// Messages that it gave up on after their last try.
+    /// Messages abandoned after the last delivery attempt.
     pub given_up: u64,
-    /// Messages that retention removed before the group had them.
+    /// Messages deleted by retention before delivery to the group.
     pub missed: u64,
 }
 
 fn filters(generator: &mut SchemaGenerator) -> Schema {
     let rule =
         r"self.all(t, !t.matches('^\\$(SYS|CONTROL|events|delayed|exclusive|queue|stream)(/|$)'))";
-    let message = "a stream keeps what clients publish: give plain topics, as in line/#";
+    let message =
+        "a stream stores messages that clients publish: use ordinary topics, as in line/#";
     json_schema!({"type": "array", "items": schema::topic_filter(generator), "minItems": 1,
         "maxItems": 64, "x-kubernetes-validations": [{"rule": rule, "message": message}]})
 }
@@ -182,11 +184,11 @@ fn group_name(_: &mut SchemaGenerator) -> Schema {
     schema::string(1, 253, &[(rule, message)])
 }
 
-/// The shape of a start. The brokers' own parser checks the date.
+/// The syntax of a start position. The broker's parser validates the date.
 fn start(_: &mut SchemaGenerator) -> Schema {
     let rule = "self.matches('^(first|earliest|new|latest|[0-9]+|-([0-9]+(d|h|ms|m|s))+\
                 |[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+(Z|[-+][0-9:]+))$')";
     let message = "must be first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, \
-                   or a message's identifier";
+        or a message ID";
     schema::string(1, 40, &[(rule, message)])
 }

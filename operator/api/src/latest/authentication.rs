@@ -1,4 +1,4 @@
-//! `spec.authentication`. Pure.
+//! `spec.authentication`: external identity providers. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,60 +10,61 @@ use crate::cluster::{ClientOcsp, WhenStale};
 use crate::reference::SecretKeyRef;
 use crate::schema;
 
-/// A source of identity. It has exactly one kind.
+/// An external identity provider. Exactly one provider type must be set.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "(has(self.jwt) ? 1 : 0) + (has(self.http) ? 1 : 0) + \
          (has(self.postgresql) ? 1 : 0) + (has(self.mysql) ? 1 : 0) + \
          (has(self.redis) ? 1 : 0) + (has(self.ldap) ? 1 : 0) + \
          (has(self.certificates) ? 1 : 0) == 1",
-     "message": "a source takes exactly one of jwt, http, postgresql, mysql, redis, ldap and certificates: make one entry for each"},
+     "message": "an identity provider requires exactly one of jwt, http, postgresql, mysql, redis, \
+         ldap and certificates: use a separate entry for each"},
     {"rule": "self.name.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')",
-     "message": "a source's name consists of lower-case letters, digits and - between them"},
+     "message": "an identity provider's name consists of lower-case letters, digits and - between them"},
     {"rule": "!has(self.postgresql) || self.postgresql.query.contains('$1')",
-     "message": "postgresql.query must use the user name: write $1 for it, without quotes"},
+     "message": "postgresql.query must contain $1 for the username, without quotes"},
     {"rule": "!has(self.mysql) || self.mysql.query.contains('?')",
-     "message": "mysql.query must use the user name: write ? for it, without quotes"},
+     "message": "mysql.query must contain ? for the username, without quotes"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct IdentitySource {
-    /// The source's name in logs, metrics and explanations. Sessions of its users are bound to it.
+    /// The provider's name in logs, metrics and access checks. Its users' sessions are bound to it.
     #[schemars(schema_with = "schema::text::<63>")]
     pub name: String,
-    /// How long an answer is kept; default: 60s.
+    /// How long a response is cached; default: 60s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<0, 86_400>")]
     pub cache: Option<String>,
-    /// How long a refusal is kept; default: 10s, or `cache` if that is less.
+    /// How long a rejection is cached; default: 10s, or `cache` if lower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<0, 86_400>")]
     pub refusal_cache: Option<String>,
-    /// How long connected users stay while the source is down; default: 1h.
+    /// How long clients stay connected during a provider outage; default: 1h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<0, 604_800>")]
     pub grace: Option<String>,
-    /// How long the source may take to answer; default: 5s.
+    /// The request timeout; default: 5s.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<1, 60>")]
     pub timeout: Option<String>,
-    /// How many answers each broker keeps; default: 100,000.
+    /// Maximum cached responses per broker; default: 100,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 10_000_000))]
     pub cache_entries_max: Option<u32>,
-    /// How many requests of each broker may be under way; default: 32.
+    /// Maximum concurrent requests per broker; default: 32.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 4096))]
     pub requests_max: Option<u32>,
-    /// Groups that every user of this source has.
+    /// Groups assigned to every user of this provider.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::outside_groups")]
     pub groups: Vec<String>,
-    /// The listeners that ask this source; default: all.
+    /// The listeners that use this provider; default: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::listener_names")]
     pub listeners: Vec<String>,
-    /// Whether the next source is asked after a refusal or a failure.
+    /// Whether to try the next provider after a rejection or error.
     #[serde(default)]
     pub continue_on_refusal: bool,
     /// JSON Web Tokens, such as those of an OpenID Connect provider.
@@ -84,77 +85,77 @@ pub struct IdentitySource {
     /// An LDAP directory, or Active Directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ldap: Option<LdapSource>,
-    /// Client certificates of your own CA.
+    /// Client certificates issued by an external CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates: Option<CertificateSource>,
 }
 
-/// Client certificates of an outside CA.
+/// Client certificates issued by an external CA.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.crlRefresh) || has(self.crlURLs)",
-     "message": "crlRefresh is about crlURLs: set those too, or leave it out"},
+     "message": "crlRefresh requires crlURLs: set them, or remove crlRefresh"},
     {"rule": "!has(self.whenStale) || has(self.crlURLs) || has(self.crlSecretRef)",
-     "message": "whenStale is about revocation lists: set crlURLs or crlSecretRef, or leave it out"},
+     "message": "whenStale requires a CRL: set crlURLs or crlSecretRef, or remove whenStale"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CertificateSource {
     /// The CA's certificates in PEM; default key: `ca.crt`.
     pub ca_secret_ref: SecretKeyRef,
-    /// The CA's revocation lists in PEM or DER; default key: `ca.crl`.
+    /// The CA's CRLs in PEM or DER; default key: `ca.crl`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub crl_secret_ref: Option<SecretKeyRef>,
-    /// Where brokers fetch revocation lists. Who signs them must be in `caSecretRef`.
+    /// CRL download URLs. The CRL issuers must be in `caSecretRef`.
     #[serde(default, skip_serializing_if = "Vec::is_empty", rename = "crlURLs")]
     #[schemars(schema_with = "schema::urls")]
     pub crl_urls: Vec<String>,
-    /// The longest time between two fetches of a list; default: 1h.
+    /// Maximum interval between CRL downloads; default: 1h.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::duration_within::<1, 604_800>")]
     pub crl_refresh: Option<String>,
-    /// What a list past its next update means; default: Refuse with `crlSecretRef`, else Keep.
+    /// Handling of a CRL past its next update; default: Refuse with `crlSecretRef`, else Keep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when_stale: Option<WhenStale>,
     /// The CA's OCSP responder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ocsp: Option<ClientOcsp>,
-    /// The part of the certificate that is the user name.
+    /// The certificate field used as the username.
     #[serde(default)]
     pub username_from: UsernameFrom,
-    /// Takes the user name from a Subject Alternative Name, or from one of several Common Names.
+    /// Takes the username from a Subject Alternative Name, or from one of several Common Names.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<CertificateIdentity>,
-    /// Groups that every holder of a certificate has, beside the source's `groups`.
+    /// Groups assigned to every certificate holder, in addition to the provider's `groups`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "schema::outside_groups")]
     pub groups: Vec<String>,
-    /// The cert-manager issuer of this CA, which MqttUsers may then name in `x509.issuerRef`. The source admits only
-    /// those users, each with its own key, and no other holder of a certificate.
+    /// This CA's cert-manager issuer, for use in an MqttUser's `x509.issuerRef`. The provider then
+    /// accepts only those users, each with its own key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<crate::IssuerRef>,
 }
 
-/// Selects the user name among the names of a client certificate.
+/// Selects the client certificate field used as the username.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CertificateIdentity {
-    /// The kind of name. If the certificate has several, the first that matches `pattern` is used.
+    /// The certificate field. Of several values, the first that matches `pattern` is used.
     pub field: CertificateField,
-    /// The form of the name, with one `*` for the part that becomes the user name, such as
-    /// `spiffe://example.org/device/*`; default: `*`, the whole name.
+    /// A pattern with one `*` that captures the username, such as `spiffe://example.org/device/*`;
+    /// default: `*`, the whole value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub pattern: Option<String>,
 }
 
-/// A kind of name in a certificate.
+/// A certificate field that contains a name.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CertificateField {
     /// A Common Name of the subject.
     #[default]
     CommonName,
-    /// The same, starting with the last, which is the most specific in Active Directory.
+    /// A Common Name, searching from the last, which is the most specific in Active Directory.
     LastCommonName,
     /// A DNS name in the Subject Alternative Name, in lower case.
     #[serde(rename = "DNS")]

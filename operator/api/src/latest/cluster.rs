@@ -27,7 +27,7 @@ use crate::schema;
     namespaced,
     status = "MqttClusterStatus",
     derive = "PartialEq",
-    doc = "A cluster of MQTT brokers: replicated, encrypted, with rights from MqttUser and MqttAcl.",
+    doc = "A replicated, encrypted MQTT broker cluster, with access control by MqttUser and MqttAcl.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -53,7 +53,7 @@ use crate::schema;
     validation = (
         "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
         "metadata.name must have at most 40 lower-case letters, digits and -, and start with a \
-         letter: the names of Services and pods are made from it"
+         letter: Service and pod names are derived from it"
     )
 )]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -67,128 +67,126 @@ use crate::schema;
      (self.replicas >= 3 && (!has(self.voters) || self.voters >= 3))",
      "message": "a durabilityRule with quorum needs at least 3 replicas and 3 voters: raise them, or use local"},
     {"rule": "self.listeners.all(l, self.listeners.exists_one(m, m.port == l.port))",
-     "message": "each listener needs a port of its own: change one of those that are equal"},
+     "message": "each listener needs a unique port"},
     {"rule": "!has(self.enrolment) || self.listeners.all(l, l.port != self.enrolment.port && l.name != 'enrolment')",
-     "message": "enrolment needs a port and a Service of its own: change enrolment.port, or the listener with that port or the name enrolment"},
+     "message": "enrolment needs its own port and Service: change enrolment.port, or the listener with that port or the name enrolment"},
     {"rule": "!has(self.authentication) || self.authentication.all(s, !has(s.listeners) || \
      s.listeners.all(n, self.listeners.exists(l, l.name == n)))",
-     "message": "a source in authentication names a listener that doesn't exist: use the names in spec.listeners"},
+     "message": "an identity provider refers to a listener that doesn't exist: use the names in spec.listeners"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct MqttClusterSpec {
-    /// The broker's version; editing it is the upgrade.
+    /// The broker version. Changing it starts a rolling update.
     #[schemars(schema_with = "schema::version")]
     pub version: String,
-    /// How many brokers: 1, or 3 to 15. Each serves clients and keeps a copy of all state; how many
-    /// of them vote is said by `voters`.
+    /// The number of brokers: 1, or 3 to 15. Each serves clients and replicates all state. See also
+    /// `voters`.
     #[serde(default = "default_replicas")]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self == 1 || (self >= 3 && self <= 15)",
-     "message": "replicas must be 1, or 3 to 15: of two brokers neither can go on without the other, so two fail more often than one"},
+     "message": "replicas must be 1, or 3 to 15: two brokers lose their quorum if either fails, so they are less available than one"},
 ]))]
     pub replicas: i32,
-    /// How many of the brokers vote: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message
-    /// counts as kept when most voters have it on disk. The others follow: with a copy of all state,
-    /// and a vote as soon as a voter is taken away or stays away for five minutes.
+    /// The number of Raft voters: 1, 3, 5 or 7; default: 3, or 1 with one replica. A message is
+    /// committed once a majority has it on disk. Other brokers are learners, promoted when a voter
+    /// is removed or is down for five minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self in [1, 3, 5, 7]",
      "message": "voters must be 1, 3, 5 or 7: an even number survives no more failures than one fewer"},
 ]))]
     pub voters: Option<i32>,
-    /// The cluster's first state. `New`: empty. `backup: {name: nightly, at: latest}`: an archive of
-    /// an MqttBackup. `Backup`: the brokers wait for `kubectl mqtt restore`. It never replaces the
-    /// data of a founded cluster.
+    /// How the cluster is bootstrapped. `New`: empty. `backup: {name: nightly, at: latest}`: from
+    /// an MqttBackup archive. `Backup`: the brokers wait for `kubectl mqtt restore`. Existing
+    /// cluster data is never replaced.
     #[serde(default)]
     pub founded_from: FoundedFrom,
     /// The brokers' image.
     #[serde(default)]
     pub image: Image,
-    /// The broker container's requests and limits. Where neither names `cpu` or `memory`, it requests 100m
-    /// and 256Mi, unless an operator before 0.2.0 made the cluster.
+    /// The broker container's requests and limits. Unspecified `cpu` and `memory` default to
+    /// requests of 100m and 256Mi, unless an operator before 0.2.0 created the cluster.
     #[serde(default)]
     pub resources: Resources,
     /// The brokers' volumes.
     #[serde(default)]
     pub storage: Storage,
-    /// Where MQTT clients connect.
+    /// Listeners for MQTT clients.
     #[serde(default = "default_listeners")]
     #[schemars(length(min = 1, max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub listeners: Vec<Listener>,
-    /// Sources of identity, asked in this order after the cluster's own users. Their Secrets need
-    /// the label `mqtt.dunlin.io/watch=true`.
+    /// Identity providers, queried in order after the built-in users. Their Secrets need the label
+    /// `mqtt.dunlin.io/watch=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self.all(s, self.exists_one(t, t.name == s.name))",
-     "message": "each source needs a name of its own: change one of those that are equal"},
+     "message": "each identity provider needs a unique name"},
 ]))]
     pub authentication: Vec<IdentitySource>,
-    /// Devices get their certificates from the brokers, by EST (RFC 7030). Its Secrets need the label
+    /// Device certificate enrolment over EST (RFC 7030). Its Secrets need the label
     /// `mqtt.dunlin.io/watch=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enrolment: Option<Enrolment>,
-    /// Exposes the console by a Service. `kubectl mqtt console` works without it. Its Secrets need the
-    /// label `mqtt.dunlin.io/watch=true`.
+    /// Exposes the console through a Service; not needed for `kubectl mqtt console`. Its Secrets
+    /// need the label `mqtt.dunlin.io/watch=true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console: Option<Console>,
-    /// Certificates.
+    /// Certificate and CA settings.
     #[serde(default)]
     pub tls: Tls,
-    /// When a message counts as kept; default: quorum, or local with one voter.
+    /// When QoS 1 and 2 messages are acknowledged; default: quorum, or local with one voter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durability: Option<Durability>,
-    /// The same by topic: the first rule whose filter matches decides; a topic that none matches has
-    /// `durability`.
+    /// Per-topic overrides of `durability`; the first match applies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub durability_rules: Vec<DurabilityRule>,
-    /// What brokers without a quorum do.
+    /// Broker behaviour without a quorum.
     #[serde(default)]
     pub partition_policy: PartitionPolicy,
-    /// How brokers find each other.
+    /// Invalid peer discovery settings.
     #[serde(default)]
     pub discovery: Discovery,
-    /// Deprecated: it has no effect. Leave it out; it stays as it was created.
+    /// Deprecated: it has no effect and is immutable. Omit it.
     #[serde(default = "default_shards")]
     #[schemars(range(min = 1, max = 256))]
     #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "self == oldSelf",
-     "message": "shards is fixed at creation: set it to what it was, or create another cluster"},
+     "message": "shards is fixed at creation: restore the previous value, or create another cluster"},
 ]))]
     pub shards: u32,
-    /// Limits of sessions.
+    /// Session limits.
     #[serde(default)]
     pub sessions: Sessions,
-    /// Limits of retained messages.
+    /// Retained message limits.
     #[serde(default)]
     pub retained: Retained,
-    /// Rights that hold where no MqttAcl speaks.
+    /// Default permissions, anonymous access and dynamic security.
     #[serde(default)]
     pub policy: PolicySettings,
-    /// How brokers are replaced.
+    /// Rolling update settings.
     #[serde(default)]
     pub rollout: Rollout,
-    /// Objects for Prometheus and Grafana, made where the Prometheus operator is installed.
+    /// Prometheus and Grafana resources, created if the Prometheus operator is installed.
     #[serde(default)]
     pub monitoring: Monitoring,
-    /// Metadata and spec that are merged over the pod template that the operator builds.
+    /// Metadata and spec merged over the generated pod template.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "schema::open_object")]
     pub pod_template: Map<String, Value>,
-    /// Settings of the broker that have no field here, as its configuration file names them:
-    /// `workers`, `mqtt`, `limits`, `log`, `sys`, `redirect`, `delayed`, `rewrites`,
-    /// `auto_subscriptions`, `durability_rules`; of `sessions` and `retained` the keys that have no
-    /// field; of `cluster` `feature_level_max`.
+    /// Additional `broker.toml` settings: `workers`, `mqtt`, `limits`, `log`, `sys`, `redirect`,
+    /// `delayed`, `rewrites`, `auto_subscriptions`, `durability_rules`,
+    /// `cluster.feature_level_max`, and the `sessions` and `retained` keys that have no field here.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     #[schemars(schema_with = "schema::open_object")]
     pub broker_config: Map<String, Value>,
 }
 
 impl MqttClusterSpec {
-    /// When a message counts as kept, with the default filled in.
+    /// Returns the configured or default durability.
     #[must_use]
     pub fn effective_durability(&self) -> Durability {
         self.durability.unwrap_or(if self.effective_voters() == 1 {
@@ -198,7 +196,7 @@ impl MqttClusterSpec {
         })
     }
 
-    /// How many brokers vote, with the default filled in.
+    /// Returns the configured or default number of voters.
     #[must_use]
     pub fn effective_voters(&self) -> i32 {
         self.voters.unwrap_or(if self.replicas < VOTERS_DEFAULT { 1 } else { VOTERS_DEFAULT })

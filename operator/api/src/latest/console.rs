@@ -1,4 +1,4 @@
-//! `spec.console`. Pure.
+//! `spec.console`: the console's port, Service and login settings. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use crate::reference::SecretKeyRef;
 use crate::remote::RemoteTls;
 use crate::schema;
 
-/// The console's port on every broker, and the ways to log in there.
+/// The console's port and login settings.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.port) || (self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443]))",
@@ -17,31 +17,31 @@ use crate::schema;
          (has(self.acknowledgePlaintext) && self.acknowledgePlaintext)",
      "message": "logins would cross the network as plain text: use protocol https, or set acknowledgePlaintext: true"},
     {"rule": "!has(self.oidc) || has(self.externalURL)",
-     "message": "oidc needs externalURL: give the console's URL, to which the provider sends people back"},
+     "message": "oidc needs externalURL: specify the console's URL, to which the provider redirects after login"},
 ]))]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Console {
-    /// The port of the brokers and of the Service; default: 8445, and any free one in laptop mode.
+    /// The broker and Service port; default: 8445, or a free port in local mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<i32>,
-    /// What the port speaks. `https` shows the brokers' server certificate.
+    /// The protocol. `https` uses the brokers' server certificate.
     #[serde(default)]
     pub protocol: ConsoleProtocol,
-    /// Must be true for `http`, as behind an ingress that ends TLS.
+    /// Must be true for `http`, such as behind an ingress that terminates TLS.
     #[serde(default)]
     pub acknowledge_plaintext: bool,
-    /// The Service `<cluster>-console` in front of it.
+    /// Settings of the `<cluster>-console` Service.
     #[serde(default)]
     pub service: ListenerService,
-    /// The URL that people open, with its sub-path: `https://ops.example/mqtt`. Links and OIDC use it.
+    /// The public URL for links and OIDC, including any sub-path: `https://ops.example/mqtt`.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "externalURL")]
     #[schemars(schema_with = "schema::url")]
     pub external_url: Option<String>,
-    /// Whether the admin API refuses edits of users, groups and roles, so that only manifests make them.
+    /// Whether the admin API rejects changes to users, groups and roles, leaving them to manifests.
     #[serde(default)]
     pub read_only: bool,
-    /// Login at an OpenID Connect provider.
+    /// OpenID Connect login.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oidc: Option<ConsoleOidc>,
 }
@@ -51,36 +51,37 @@ pub struct Console {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ConsoleOidc {
-    /// The provider's URL. The brokers find the rest by discovery.
+    /// The issuer URL, used for OIDC discovery.
     #[schemars(schema_with = "schema::url")]
     pub issuer: String,
-    /// The console's name at the provider.
+    /// The OAuth client ID.
     #[serde(rename = "clientID")]
     #[schemars(schema_with = "schema::text::<256>")]
     pub client_id: String,
-    /// The console's secret at the provider; default key: `clientSecret`. A public client has none.
+    /// The OAuth client secret; default key: `clientSecret`. Omit for a public client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret_ref: Option<SecretKeyRef>,
-    /// The scopes that are asked for beside `openid`; default: `profile` and `email`.
+    /// Scopes requested in addition to `openid`; default: `profile` and `email`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 256)))]
     pub scopes: Option<Vec<String>>,
-    /// The claim that names a person in the audit trail; default: `sub`. Dots lead into nested objects.
+    /// The claim that identifies the user in the audit trail; default: `sub`. Use dots for nested
+    /// claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<256>")]
     pub username_claim: Option<String>,
-    /// The claim with the groups; default: `groups`.
+    /// The groups claim; default: `groups`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<256>")]
     pub groups_claim: Option<String>,
-    /// The groups of each role. A person gets the highest role that fits, and is refused without one.
+    /// Groups by role. Users get their highest matching role, and are rejected without one.
     #[serde(default)]
     pub roles: ConsoleRoles,
-    /// The individual users of each role, by the value of `usernameClaim`. An email address counts only
-    /// if the provider has verified it.
+    /// Individual users by role, matched against `usernameClaim`. An email address must be verified
+    /// by the provider.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<ConsoleRoles>,
-    /// TLS towards the provider.
+    /// TLS settings for the provider.
     #[serde(default)]
     pub tls: RemoteTls,
 }

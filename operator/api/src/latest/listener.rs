@@ -1,4 +1,4 @@
-//! `spec.listeners`. Pure.
+//! `spec.listeners`: client listeners. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use crate::cluster::{
 };
 use crate::schema::bounded;
 
-/// Where clients connect.
+/// A client listener.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || \
@@ -16,18 +16,18 @@ use crate::schema::bounded;
      "message": "this listener is not encrypted: use protocol mqtts, wss or https, or set acknowledgePlaintext: true"},
     {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.authentication) || \
          !('x509' in self.authentication)",
-     "message": "x509 needs an encrypted listener: use protocol mqtts, wss or https, or leave x509 out"},
+     "message": "x509 needs an encrypted listener: use protocol mqtts, wss or https, or remove x509"},
     {"rule": "!has(self.protocol) || self.protocol in ['mqtts', 'wss', 'https'] || !has(self.clientCertificates) || \
          self.clientCertificates == 'none'",
-     "message": "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or leave it out"},
+     "message": "clientCertificates needs an encrypted listener: use protocol mqtts, wss or https, or remove it"},
     {"rule": "!has(self.authentication) || !('x509' in self.authentication) || \
          !has(self.clientCertificates) || self.clientCertificates != 'none'",
-     "message": "x509 needs client certificates: set clientCertificates to optional or required, or leave \
-         x509 out of authentication"},
+     "message": "x509 needs client certificates: set clientCertificates to optional or required, \
+         or remove x509 from authentication"},
     {"rule": "self.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$') && !self.name.contains('--')",
      "message": "a listener's name consists of lower-case letters, digits and -, and starts with a letter"},
     {"rule": "!self.name.endsWith('brokers')",
-     "message": "a listener's name must not end with brokers, which names the Service between the brokers"},
+     "message": "a listener's name must not end with brokers, which is reserved for the headless Service"},
     {"rule": "self.port >= 1024 && self.port <= 65535 && !(self.port in [7883, 8443])",
      "message": "port must be from 1024 to 65535, and neither 7883 (between brokers) nor 8443 (admin API)"},
 ]))]
@@ -37,20 +37,21 @@ pub struct Listener {
     /// The name, at most 15 characters; the Service is called `<cluster>-<name>`.
     #[schemars(schema_with = "bounded::<15>")]
     pub name: String,
-    /// What is spoken: MQTT, MQTT in WebSocket messages on any path (ws, wss), or HTTP requests that
-    /// publish (http, https).
+    /// The protocol: MQTT, MQTT over WebSocket on any path (ws, wss), or HTTP publishing (http,
+    /// https).
     #[serde(default)]
     pub protocol: Protocol,
-    /// The port of the brokers and of the Service.
+    /// The broker and Service port.
     pub port: i32,
-    /// How clients may say who they are; default: password, and x509 where it is encrypted.
+    /// Allowed authentication methods; default: password, plus x509 with TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2))]
     pub authentication: Option<Vec<AuthenticationMethod>>,
-    /// Whether clients are asked for a certificate; default: optional where it is encrypted.
+    /// Whether client certificates are requested; default: optional with TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificates: Option<ClientCertificates>,
-    /// The most plaintext in a TLS record that a broker sends, in bytes; default: 16384. A client can ask for less.
+    /// Maximum plaintext bytes in an outgoing TLS record; default: 16384. Clients can negotiate
+    /// less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 512, max = 16_384))]
     pub tls_record_bytes_max: Option<u32>,
@@ -60,16 +61,16 @@ pub struct Listener {
     /// Must be true for a listener that is not encrypted.
     #[serde(default)]
     pub acknowledge_plaintext: bool,
-    /// The Service in front of it.
+    /// The Service that exposes the listener.
     #[serde(default)]
     pub service: ListenerService,
-    /// Limits on each broker.
+    /// Per-broker connection limits.
     #[serde(default)]
     pub limits: ListenerLimits,
 }
 
 impl Listener {
-    /// The listener that a cluster has when none is named: `tls` at port 8883.
+    /// The default listener: `tls` on port 8883.
     #[must_use]
     pub fn tls() -> Self {
         Self::new("tls", 8883, ListenerService::default())
@@ -92,7 +93,7 @@ impl Listener {
         }
     }
 
-    /// How clients may say who they are, with the default filled in.
+    /// Returns the configured or default authentication methods.
     #[must_use]
     pub fn authentication_methods(&self) -> Vec<AuthenticationMethod> {
         match &self.authentication {
@@ -104,7 +105,7 @@ impl Listener {
         }
     }
 
-    /// Whether clients are asked for a certificate, with the default filled in.
+    /// Returns the configured or default client certificate mode.
     #[must_use]
     pub fn client_certificates(&self) -> ClientCertificates {
         let wants_x509 = self

@@ -26,7 +26,7 @@ use crate::cluster::{
     namespaced,
     status = "MqttClusterStatus",
     derive = "PartialEq",
-    doc = "A cluster of MQTT brokers: replicated, encrypted, with rights from MqttUser and MqttAcl.",
+    doc = "A replicated, encrypted MQTT broker cluster, with access control by MqttUser and MqttAcl.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -52,7 +52,7 @@ use crate::cluster::{
     validation = (
         "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
         "metadata.name must have at most 40 lower-case letters, digits and -, and start with a \
-         letter: the names of Services and pods are made from it"
+         letter: Service and pod names are derived from it"
     )
 )]
 #[serde(rename_all = "camelCase")]

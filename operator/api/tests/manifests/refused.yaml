@@ -38,7 +38,7 @@
 - says: "shards is fixed at creation"
   replaces: {kind: MqttCluster, metadata: {name: shards}, spec: {version: 0.1.0}}
   manifest: {kind: MqttCluster, metadata: {name: shards}, spec: {version: 0.1.0, shards: 32}}
-- says: "each listener needs a port of its own"
+- says: "each listener needs a unique port"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: a, port: 8883}, {name: b, port: 8883}]}}
 - says: "set acknowledgePlaintext: true"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: plain, protocol: mqtt, port: 1883}]}}
@@ -46,9 +46,9 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: plain, protocol: mqtt, port: 1883, acknowledgePlaintext: true, authentication: [x509]}]}}
 - says: "clientCertificates needs an encrypted listener"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, listeners: [{name: plain, protocol: ws, port: 1883, acknowledgePlaintext: true, clientCertificates: required}]}}
-- says: "name the responder in url"
+- says: "specify the responder in url"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {ocspStapling: {}}}}
-- says: "whenStale is about revocation lists"
+- says: "whenStale requires a CRL"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, certificates: {caSecretRef: {name: a}, whenStale: Keep}}]}}
 - says: "must be a URL without credentials"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, certificates: {caSecretRef: {name: a}, crlURLs: ["ldap://ca/crl"]}}]}}
@@ -98,7 +98,7 @@
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, username: "a\u0007b"}}
 - says: "username must not contain control characters"
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, username: "a\u0085b"}}
-- says: "the system's own"
+- says: "or $ are reserved"
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, username: "dunlin:root"}}
 - says: "at most 64 characters with x509"
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, username: aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa, authentication: {x509: {}}}}
@@ -107,7 +107,7 @@
 - says: "clusterRef can't change"
   replaces: {kind: MqttUser, metadata: {name: moved}, spec: {clusterRef: {name: a}}}
   manifest: {kind: MqttUser, metadata: {name: moved}, spec: {clusterRef: {name: b}}}
-- says: "* stands only at the end"
+- says: "wildcard * only at the end"
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, clientIDs: ["a*b"]}}
 - says: "a group's name consists of letters"
   manifest: {kind: MqttUser, metadata: {name: u}, spec: {clusterRef: {name: a}, groups: ["a b"]}}
@@ -158,7 +158,7 @@
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b}}}}
 - says: the name of a ServiceAccount
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, serviceAccountName: other/account}}}}
-- says: a private key goes into a Secret
+- says: store private keys in a Secret
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, encryption: {recipients: [AGE-SECRET-KEY-1A]}}}
 - says: spec.encryption.recipients
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, encryption: {recipients: []}}}
@@ -166,7 +166,7 @@
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {volumeClaim: {name: b}}, timeZone: UTC}}
 - says: endpoint must be a URL
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "s3.example", bucket: b, prefix: a, credentialsSecretRef: {name: s}}}}}
-- says: a folder goes into prefix
+- says: put the path in prefix
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b/a, prefix: a, credentialsSecretRef: {name: s}}}}}
 - says: prefix must be a plain path
   manifest: {kind: MqttBackup, metadata: {name: a}, spec: {clusterRef: {name: a}, destination: {s3: {endpoint: "https://s3.example", bucket: b, prefix: ../a, credentialsSecretRef: {name: s}}}}}
@@ -178,11 +178,11 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, cache: 1s}]}}
 - says: "exactly one of jwt, http"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, http: {url: "https://a"}}]}}
-- says: "a name of its own"
+- says: "needs a unique name"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}}, {name: a, redis: {address: r}}]}}
-- says: "a source's name consists"
+- says: "an identity provider's name consists"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}}, {name: B, redis: {address: r}}]}}
-- says: "names a listener that doesn't exist"
+- says: "refers to a listener that doesn't exist"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, listeners: [plain]}]}}
 - says: "from 1s to 60s"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r}, timeout: 500ms}]}}
@@ -194,19 +194,19 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, cluster: true, database: 1}}]}}
 - says: "must be host:port, or several"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: "redis://r"}}]}}
-- says: "write {username} for it"
+- says: "must contain the {username} placeholder"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, key: users}}]}}
 - says: "this mode verifies nothing"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, redis: {address: r, tls: {mode: Require, caSecretRef: {name: ca}}}}]}}
-- says: "write $1 for it"
+- says: "must contain $1"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, postgresql: {address: d, database: d, credentialsSecretRef: {name: s}, query: "SELECT ?"}}]}}
-- says: "write ? for it"
+- says: "must contain ?"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, mysql: {address: d, database: d, credentialsSecretRef: {name: s}, query: "SELECT $1"}}]}}
 - says: "set issuer and audience"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, jwt: {issuer: "https://a"}}]}}
 - says: "issuer must be encrypted"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, jwt: {issuer: "http://a", audience: b}}]}}
-- says: "the keys come from one place"
+- says: "at most one of jwksURL"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, jwt: {jwksSecretRef: {name: a}, sharedSecretRef: {name: b}}}]}}
 - says: "url must be encrypted"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, authentication: [{name: a, http: {url: "http://localhost.example"}}]}}
@@ -238,13 +238,13 @@
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://u:p@b"}}}
 - says: "set clientID"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", profile: AzureIotHub}}}
-- says: "needs the will for itself"
+- says: "uses the connection's will"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://b"}, notifications: Both, will: {topic: a}}}
 - says: "must be a whole level"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtt://b"}, topics: [{filter: "a/#/b"}]}}
-- says: "speaks only V311"
+- says: "supports only V311"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", profile: AzureIotHub, clientID: d, protocol: V5}}}
-- says: "the address asks for TLS"
+- says: "the address requires TLS"
   manifest: {kind: MqttBridge, metadata: {name: a}, spec: {clusterRef: {name: fleet}, remote: {address: "mqtts://b", tls: {mode: Disable}}}}
 - says: "spec.resources.requests.cpu"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, resources: {requests: {cpu: true}}}}
@@ -262,9 +262,9 @@
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {serverCertificates: [{secretRef: {name: a}, keyAlgorithm: Ed25519}]}}}
 - says: "keyAlgorithm needs issuerRef and no csrSecretRef"
   manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: fleet}, authentication: {x509: {keyAlgorithm: Ed25519}}}}
-- says: "the operator makes no RSA keys"
+- says: "the operator does not generate RSA keys"
   manifest: {kind: MqttUser, metadata: {name: a}, spec: {clusterRef: {name: fleet}, authentication: {x509: {issuerRef: {name: a}, keyAlgorithm: Rsa2048}}}}
-- says: "the value that CertificatesValid names"
+- says: "the value that CertificatesValid reports"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.1.0, tls: {authority: {rotation: {replaceLost: "yes"}}}}}
 - says: "logins would cross the network as plain text"
   manifest: {kind: MqttCluster, metadata: {name: a}, spec: {version: 0.2.0, console: {protocol: http}}}
@@ -296,7 +296,7 @@
   manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {bytes: 10GB}}}
 - says: "at least 1s"
   manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {age: 0h, bytes: 1Gi}}}
-- says: "give plain topics"
+- says: "use ordinary topics"
   manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: ["$SYS/#"], retention: {bytes: 1Gi}}}
 - says: "one level of a topic"
   manifest: {kind: MqttStream, metadata: {name: a}, spec: {clusterRef: {name: fleet}, topics: [a], retention: {bytes: 1Gi}, groups: [{name: a/b}]}}

@@ -1,4 +1,4 @@
-//! Tests of the decisions about backups.
+//! Tests of backup scheduling, archive selection and restores.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;

@@ -1,4 +1,4 @@
-//! Why a backup or a restore has not succeeded. Pure.
+//! Failure reasons for backups and restores. Pure.
 
 use operator_api::MqttBackup;
 use serde::{Deserialize, Serialize};
@@ -12,37 +12,37 @@ pub enum Reason {
     Unreadable,
     /// The schedule is malformed or never fires.
     InvalidSchedule,
-    /// `clusterRef` names no cluster.
+    /// The cluster in `clusterRef` does not exist.
     UnknownCluster,
-    /// The cluster can't give or take a backup now.
+    /// The cluster cannot be backed up or restored now.
     ClusterNotReady,
-    /// `foundedFrom` can't be read, or names no MqttBackup.
+    /// `foundedFrom` is malformed, or its MqttBackup does not exist.
     InvalidSource,
     /// The bucket's Secret is missing or incomplete, or the ServiceAccount has no role.
     CredentialsMissing,
     /// A public or private key is malformed.
     InvalidKey,
-    /// No private key opens the archive.
+    /// No private key decrypts the archive.
     KeyMissing,
     /// The destination denies access.
     AccessDenied,
-    /// The destination has no room.
+    /// The destination is full.
     DestinationFull,
     /// The destination is missing, unreachable or broken.
     DestinationFailed,
     /// No archive matches.
     ArchiveMissing,
-    /// The archive is cut short, changed or of an unknown format.
+    /// The archive is truncated, modified or in an unknown format.
     ArchiveDamaged,
     /// The archive belongs to another cluster.
     ForeignArchive,
-    /// A broker did not give or take the state.
+    /// A broker failed to export or import the replicated state.
     BrokerFailed,
     /// The Job's pod does not start.
     JobPending,
-    /// The Job could not be made, or ended without a result.
+    /// The Job could not be created, or finished without a result.
     JobFailed,
-    /// A restore is under way.
+    /// A restore is in progress.
     Restoring,
 }
 
@@ -52,7 +52,7 @@ pub enum Reason {
 pub struct Failure {
     /// The kind of failure.
     pub reason: Reason,
-    /// The cause and the advice. It holds no secret.
+    /// The cause and the remedy. Never contains a secret.
     pub message: String,
 }
 

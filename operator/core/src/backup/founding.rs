@@ -1,7 +1,7 @@
-//! The steps from `foundedFrom.backup` to a founded cluster. Pure.
+//! The steps that bootstrap a cluster from `foundedFrom.backup`. Pure.
 //!
-//! The identities come first, because the brokers' certificates depend on the CA. The state follows
-//! when the empty brokers answer.
+//! The identities are restored first, because the brokers' certificates depend on the CA. The
+//! replicated state follows once the empty brokers are reachable.
 
 use jiff::Timestamp;
 use operator_api::cluster::{BackupSource, FoundedFrom};
@@ -15,11 +15,11 @@ use crate::membership::WaitReason;
 /// The next step of a restore.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step<'a> {
-    /// None is due.
+    /// Nothing to do.
     Nothing,
-    /// The restore was called off: remove the handover.
+    /// The restore was cancelled: delete the imported identities.
     Discard,
-    /// Check an archive and hand its identities over. The cluster waits meanwhile.
+    /// Verify an archive and import its identities. The cluster waits meanwhile.
     Fetch(&'a BackupSource),
     /// Send the state of this archive to the first broker.
     Restore(&'a BackupSource, &'a str),
@@ -50,7 +50,7 @@ pub fn next_step<'a>(
         FoundedFrom::Archive(source) => source,
         FoundedFrom::Unknown(value) => {
             return Step::Refuse(Reason::InvalidSource.because(format!(
-                "spec.foundedFrom is {value}: write New, Backup, or backup: {{name: nightly}}"
+                "spec.foundedFrom is {value}: use New, Backup, or backup: {{name: nightly}}"
             )));
         }
     };
@@ -68,17 +68,17 @@ pub fn series(source: &BackupSource, backup: &MqttBackup) -> Series {
     Series { cluster: source.cluster.clone().unwrap_or(own.cluster), ..own }
 }
 
-/// `source` names an MqttBackup that does not exist.
+/// The failure for a `source` whose MqttBackup does not exist.
 #[must_use]
 pub fn backup_missing(source: &BackupSource) -> Failure {
     Reason::InvalidSource.because(format!(
-        "foundedFrom.backup names MqttBackup {}, which this namespace lacks: apply it with the \
-         destination that holds the archives",
+        "foundedFrom.backup refers to MqttBackup {}, which does not exist in this namespace: \
+         create it with the destination that contains the archives",
         source.name
     ))
 }
 
-/// The report of a restore that is under way.
+/// The status of a restore in progress.
 #[must_use]
 pub fn under_way(source: &BackupSource) -> Failure {
     Reason::Restoring.because(format!("an archive of MqttBackup {} is being restored", source.name))

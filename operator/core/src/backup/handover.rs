@@ -1,7 +1,7 @@
-//! The identities of an archive on their way into a new cluster. Pure.
+//! Imports an archive's CA and user credentials into a new cluster. Pure.
 //!
-//! A policy without a user ends that user's sessions, and an MqttUser may arrive late. So an
-//! archived user without one has a stand-in: a record that keeps the sessions and admits nobody.
+//! Removing a user from the policy deletes its sessions, and an MqttUser may be created late. Until
+//! then an archived user has a placeholder record that keeps its sessions and allows no login.
 
 use std::collections::BTreeSet;
 
@@ -14,13 +14,13 @@ use serde_json::json;
 use super::Identities;
 use crate::cluster::ValidatedCluster;
 
-/// The number of missing users that a message names.
+/// The maximum number of missing users listed in a message.
 const NAMED_MAX: usize = 5;
 /// The time in which an MqttUser can still claim its archived credentials and sessions.
 pub(crate) const CLAIM_WITHIN: SignedDuration = SignedDuration::from_hours(24);
 
-/// The identities of a checked archive. Users leave it as their MqttUsers claim them. A receipt
-/// remains: the origin, without secrets.
+/// The identities of a verified archive. A user is removed once its MqttUser claims it. In the end
+/// only the archive's origin remains, without secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Handover {
     /// The `foundedFrom.backup` that chose the archive; `None` for a file.
@@ -33,16 +33,16 @@ pub struct Handover {
     pub restored_at: Option<Timestamp>,
 }
 
-/// How far a restore has come, without secrets. It is small, so one write records it.
+/// The progress of a restore, without secrets. It is small enough for a single write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
     restored_at: Option<Timestamp>,
-    /// For each user of the first handover, in order, whether it has left.
+    /// Whether each user of the initial import, in order, has been claimed.
     claimed: Vec<bool>,
 }
 
 impl Handover {
-    /// What has happened to the `first` handover, to become this open one.
+    /// The changes from the `first` state of the import to the current one.
     #[must_use]
     pub fn claims_since(&self, first: &Self) -> Claims {
         let has_left = |name| !self.identities.users.contains_key(name);
@@ -58,13 +58,13 @@ impl Handover {
         Self { restored_at: claims.restored_at, ..self }
     }
 
-    /// Whether it still holds secrets: it is no receipt.
+    /// Whether the import is unfinished and still contains secrets.
     #[must_use]
     pub fn is_open(&self) -> bool {
         !self.identities.authority.is_empty()
     }
 
-    /// Stand-ins for the archived users that are not `present`. Compile them without a credential.
+    /// Placeholders for archived users that are not `present`. Compile them without credentials.
     pub fn stand_ins<'a>(
         &self,
         cluster: &ValidatedCluster,
@@ -80,8 +80,8 @@ impl Handover {
         missing.filter_map(stand_in).collect()
     }
 
-    /// The handover after the manifests were enforced; `None` if it is unchanged. The `claimed` users
-    /// leave it, so an MqttUser that is made again later gets new credentials.
+    /// The import after the manifests were enforced; `None` if unchanged. The `claimed` users are
+    /// removed, so a recreated MqttUser gets new credentials.
     pub fn settled<'a>(
         &self,
         cluster: &ValidatedCluster,
@@ -102,7 +102,7 @@ impl Handover {
         (next != *self).then_some(next)
     }
 
-    /// The state of a finished restore, for people.
+    /// A human-readable summary of a finished restore.
     #[must_use]
     pub fn summary(&self) -> String {
         let (archive, users) = (&self.archive, &self.identities.users);

@@ -1,4 +1,4 @@
-//! The part of a backup that the brokers don't have: the CA and the users' credentials. Pure.
+//! The CA and user credentials in a backup, which the brokers do not store. Pure.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::user::credentials::{
     CA, CERTIFICATE, CERTIFICATES_SINCE, URI, stored_certificates_since,
 };
 
-/// An entry of the authority that is secret and survives renewals.
+/// A private key in the CA Secret that survives renewals.
 const AUTHORITY_KEY: &str = "client.key";
 
 /// The entries of a Secret, which JSON holds as base64.
@@ -35,7 +35,7 @@ pub struct Identities {
     /// Its clusterID.
     pub cluster_id: String,
     pub(super) authority: Entries,
-    /// The enrolment CA that the operator made.
+    /// The operator-managed enrolment CA.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) enrolment: Entries,
     /// By username: the MqttUsers of a second cluster in one namespace have other object names.
@@ -49,7 +49,7 @@ impl std::fmt::Debug for Identities {
 }
 
 impl Identities {
-    /// Collects them from the Secrets of the authority and of the users.
+    /// Collects the identities from the CA Secret and the users' Secrets.
     pub fn collect<'a>(
         cluster: String,
         cluster_id: &str,
@@ -58,7 +58,7 @@ impl Identities {
     ) -> Self {
         let mut users: Vec<_> =
             users.filter(|(user, _)| user.metadata.deletion_timestamp.is_none()).collect();
-        // Of two MqttUsers with one username the older is in force, and a map keeps the last.
+        // Of two MqttUsers with one username the older is active, and a map keeps the last.
         users.sort_by_key(|&(user, _)| (&user.metadata.creation_timestamp, &user.metadata.name));
         let users = users.into_iter().rev().map(|(user, data)| (user.username(), kept(user, data)));
         let (cluster_id, authority) = (cluster_id.to_owned(), entries(authority));
@@ -80,7 +80,7 @@ impl Identities {
         existing.filter(is_same).or_else(|| Some(data(&self.enrolment)))
     }
 
-    /// The content of the authority's Secret.
+    /// The content of the CA Secret.
     #[must_use]
     pub fn authority(&self) -> SecretData {
         data(&self.authority)
@@ -118,7 +118,7 @@ fn kept(user: &MqttUser, mut data: SecretData) -> Entries {
         data.remove(CA);
         return entries(data);
     }
-    // The date in force depends on the age of the MqttUser, and the restored one is younger.
+    // The cut-off date depends on the MqttUser's creation time, which a restore resets.
     let stored = UserCredential::certificate_since(stored_certificates_since(&data));
     if let UserCredential::CertificateSince(second) = stored.since_creation_of(user)
         && let Ok(since) = Timestamp::from_second(second.get().into())

@@ -1,4 +1,4 @@
-//! The Job that works on a destination, the objects that it needs, and its outcome. Pure.
+//! Builds backup and restore Jobs with their supporting objects, and reads their results. Pure.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
@@ -15,9 +15,9 @@ use crate::cluster::ValidatedCluster;
 use crate::cluster::build::{metadata, pod_security};
 use crate::cluster::names::{ADMIN_PORT, MANAGED_BY_LABEL, MANAGER, NAME_LABEL};
 
-/// The variable that holds a Job's order.
+/// The environment variable with a Job's instructions.
 pub const ORDER_VARIABLE: &str = "DUNLIN_ORDER";
-/// The folder with a Job's mounts.
+/// The parent directory of a Job's mounts.
 pub const MOUNTS: &str = "/mnt";
 /// The mount of the volume or of the bucket's Secret.
 pub const DESTINATION_MOUNT: &str = "destination";
@@ -34,12 +34,12 @@ pub const PARTS_MAX: usize = 128;
 
 const CLUSTER_LABEL: &str = "mqtt.dunlin.io/cluster";
 const DEADLINE_SECONDS: i64 = 2 * 60 * 60;
-/// A failed restore is tried again when Kubernetes has removed its Job.
+/// A failed restore is retried once Kubernetes has deleted its Job.
 const RESTORE_RETRY_SECONDS: i32 = 60;
 /// The time that a pod may take to start before that is reported.
 const STARTS_WITHIN: SignedDuration = SignedDuration::from_secs(30);
 
-/// The Secret with a part of a cluster's handover. No cluster has a dot in its name.
+/// The Secret with one part of an identity import. Cluster names contain no dots.
 #[must_use]
 pub fn handover_secret(cluster: &str, part: usize) -> String {
     format!("{cluster}.restored-{part}")
@@ -51,13 +51,13 @@ pub fn identities_secret(backup: &str, part: usize) -> String {
     format!("{backup}.identities-{part}")
 }
 
-/// The ServiceAccount, Role and RoleBinding of the Job that hands identities over.
+/// The ServiceAccount, Role and RoleBinding of the Job that imports identities.
 #[must_use]
 pub fn account_name(cluster: &str) -> String {
     format!("{cluster}.restore")
 }
 
-/// The work of a Job. Each gets only the access that its work needs.
+/// The task of a Job. Each Job gets only the access that its task requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// Writes an archive.
@@ -65,7 +65,7 @@ pub enum Work {
         /// The number of Secrets with the identities.
         parts: usize,
     },
-    /// Checks an archive and writes the handover. Only this Job has an API token.
+    /// Verifies an archive and stores its identities. Only this Job has an API token.
     Fetch,
     /// Sends an archive's state to a broker.
     Restore,
@@ -80,13 +80,13 @@ pub struct JobRequest<'a> {
     pub owner: OwnerReference,
     /// The Job's name.
     pub name: String,
-    /// Its work.
+    /// The Job's task.
     pub work: Work,
-    /// The place and the keys of the archives.
+    /// The destination and encryption keys of the archives.
     pub spec: &'a MqttBackupSpec,
     /// The operator's image.
     pub image: &'a str,
-    /// The order, as JSON.
+    /// The Job's instructions, as JSON.
     pub order: String,
 }
 
@@ -98,11 +98,11 @@ impl JobRequest<'_> {
     }
 }
 
-/// Decides whether Jobs for `s3` may run as the ServiceAccount `name`, which is `account`.
+/// Checks that Jobs for `s3` may run as `account`, the ServiceAccount called `name`.
 ///
 /// # Errors
-/// The account is missing, or does not list the endpoint. Whoever writes an MqttBackup could
-/// otherwise use every role of the namespace, and have requests signed for a host of their choice.
+/// The account is missing, or does not list the endpoint. The author of an MqttBackup could
+/// otherwise use any cloud role in the namespace, and have requests signed for any host.
 pub fn admit(s3: &S3, name: &str, account: Option<&ServiceAccount>) -> Result<(), Failure> {
     let Some(account) = account else {
         let message = format!("ServiceAccount {name} is missing: create it in this namespace");
@@ -132,7 +132,7 @@ fn labels(cluster: &str) -> Value {
 /// The metadata of a Job or Secret for `cluster`.
 #[must_use]
 pub fn owned(namespace: &str, name: &str, cluster: &str, owner: &OwnerReference) -> ObjectMeta {
-    // Blocking the owner's deletion would need a further right.
+    // Blocking the owner's deletion would require another RBAC permission.
     let owner = OwnerReference { block_owner_deletion: None, ..owner.clone() };
     let labels = labels(cluster);
     typed(
@@ -149,7 +149,7 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str()).map(|name| {
         json!({"name": name, "mountPath": format!("{MOUNTS}/{name}"), "readOnly": !is_backup})
     });
-    // An older image passes over the order's encryption, but it refuses an unknown argument.
+    // An older image would ignore the encryption settings, but rejects an unknown argument.
     let encrypted = (is_backup && request.spec.encryption.is_some()).then_some("--encrypted");
     let container = json!({
         "name": "backup",
@@ -204,7 +204,7 @@ fn volumes(request: &JobRequest<'_>) -> Vec<Value> {
         let claim = json!({"claimName": claim.name});
         volumes.push(json!({"name": DESTINATION_MOUNT, "persistentVolumeClaim": claim}));
     } else if let Some(name) = request.spec.destination.s3.as_ref().and_then(S3::secret) {
-        // Optional, so that the Job starts and can say that the Secret is missing.
+        // Optional, so that the Job starts and can report the missing Secret.
         let secret = json!({"name": name, "optional": true});
         volumes.push(secrets(DESTINATION_MOUNT, vec![secret]));
     }
@@ -242,8 +242,8 @@ pub fn network_policy(cluster: &ValidatedCluster) -> NetworkPolicy {
     }))
 }
 
-/// An account that may apply the Secrets of the cluster's handover, and do nothing else. The
-/// binding gives that right to the account that the Job runs as.
+/// RBAC objects that allow only applying the Secrets of the cluster's identity import. The
+/// RoleBinding refers to the account that the Job runs as.
 #[must_use]
 pub fn account(request: &JobRequest<'_>) -> (ServiceAccount, Role, RoleBinding) {
     let (cluster, subject) = (request.cluster, request.service_account());
@@ -268,11 +268,11 @@ pub fn account(request: &JobRequest<'_>) -> (ServiceAccount, Role, RoleBinding) 
 /// The state of a Job.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Progress<T> {
-    /// It runs, or will soon.
+    /// The Job is running or starting.
     Running,
-    /// It does not start.
+    /// The Job's pod does not start.
     Stuck(Failure),
-    /// It has ended.
+    /// The Job has finished.
     Ended(Result<T, Failure>),
 }
 

@@ -1,8 +1,8 @@
-//! Decisions about backups and restores, for both platforms. Pure.
+//! Backup and restore logic, shared by Kubernetes and local mode. Pure.
 //!
-//! [`status`] says when a backup is due. [`Series`] names, picks and expires archives. [`founding`]
-//! leads a new cluster through a restore, and [`Identities`] keeps its devices' credentials valid.
-//! [`job`] builds the Kubernetes objects that do the work.
+//! [`status`] schedules backups. [`Series`] names, selects and expires archives. [`founding`] plans
+//! the restore of a new cluster, and [`Identities`] keeps its devices' credentials valid. [`job`]
+//! builds the Kubernetes objects that do the work.
 
 mod failure;
 pub mod founding;

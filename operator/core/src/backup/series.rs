@@ -1,6 +1,7 @@
-//! The names of archives: `<namespace>_<cluster>_<backup>_<time>_<end of clusterID>.backup`. Pure.
+//! Archive naming, selection and retention. Pure.
 //!
-//! A listing of the destination is the only catalogue, so a restore needs no status.
+//! Names have the form `<namespace>_<cluster>_<backup>_<time>_<end of clusterID>.backup`. The
+//! destination's listing is the only catalogue, so a restore needs no status.
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Failure, Reason};
 
 const SUFFIX: &str = ".backup";
-/// What the name of an encrypted archive has after `.backup`.
+/// The suffix of an encrypted archive, after `.backup`.
 pub const ENCRYPTED_SUFFIX: &str = ".age";
 const TIME: &str = "%Y%m%dT%H%M%SZ";
 /// The digits of a clusterID in a name: 40 of its random bits.
@@ -26,7 +27,7 @@ pub struct Series {
     pub backup: String,
 }
 
-/// The choice of an archive.
+/// Selects an archive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum At {
     /// The newest.
@@ -48,15 +49,15 @@ impl At {
             Some(name) if stem(name).is_some() => Ok(Self::Name(name.to_owned())),
             Some(time) => time.parse().map(Self::Time).map_err(|_| {
                 Reason::InvalidSource.because(format!(
-                    "foundedFrom.backup.at is {time:?}: write latest, the name of an archive \
-                     (*{SUFFIX}), or a time such as 2026-03-01T12:00:00Z"
+                    "foundedFrom.backup.at is {time:?}: use latest, an archive name (*{SUFFIX}), \
+                     or a time such as 2026-03-01T12:00:00Z"
                 ))
             }),
         }
     }
 }
 
-/// A name, taken apart.
+/// A parsed archive name.
 struct Entry<'a> {
     name: &'a str,
     series: Series,
@@ -189,7 +190,7 @@ impl Series {
                 )
             });
         Err(Reason::ArchiveMissing.because(format!(
-            "the destination holds no archive of cluster {} by MqttBackup {}: {advice}",
+            "the destination contains no archive of cluster {} from MqttBackup {}: {advice}",
             self.cluster, self.backup
         )))
     }

@@ -1,7 +1,7 @@
-//! The status of an MqttBackup, which also decides when a backup starts. Pure.
+//! The status and scheduling of an MqttBackup. Pure.
 //!
-//! A platform stores the result of [`advance`]. It works on the attempt that [`running`] returns,
-//! and reports the outcome with [`finish`].
+//! A platform stores the result of [`advance`], runs the attempt that [`running`] returns, and
+//! reports the outcome with [`finish`].
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::condition::{Finding, set_conditions, stall, whole_seconds};
 use crate::policy::Problem;
 use crate::schedule::Schedule;
 
-/// The pause after the first failure. It doubles with each further one.
+/// The initial backoff. It doubles with each further failure.
 const RETRY_FIRST: Duration = Duration::from_secs(15);
 const RETRY_MAX: Duration = Duration::from_hours(1);
-/// The reason of `Ready` while a backup without an earlier verdict runs.
+/// The `Ready` reason while a backup runs and there is no earlier result.
 const RUNNING: &str = "Running";
 
 /// Why the cluster of `backup` can't be backed up now. `cluster` is `None` if it does not exist.
@@ -45,7 +45,8 @@ pub fn obstacle(
 /// The operator lacks the keys of the cluster's CA, so an archive would be incomplete.
 #[must_use]
 pub fn no_authority() -> Failure {
-    Reason::ClusterNotReady.because("the cluster's CA is not loaded: see its CertificatesValid")
+    Reason::ClusterNotReady
+        .because("the cluster's CA is not loaded: see its CertificatesValid condition")
 }
 
 /// Checks that an archive would hold the enrolment CA. One without it would displace those that do.
@@ -60,13 +61,13 @@ pub fn check_enrolment_ca(
     if is_there || cluster.own_enrolment_ca().is_none() { Ok(()) } else { Err(no_authority()) }
 }
 
-/// The attempt that has not ended.
+/// The attempt in progress, if any.
 #[must_use]
 pub fn running(status: &MqttBackupStatus) -> Option<&Attempt> {
     status.attempt.as_ref().filter(|attempt| attempt.ended_at.is_none())
 }
 
-/// Whether a schedule is in force and gives no archives: its newest backup failed or can't start.
+/// Whether the schedule is active and its latest backup failed or cannot start.
 #[must_use]
 pub fn is_failing(backup: &MqttBackup) -> bool {
     let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
@@ -90,7 +91,7 @@ pub fn advance(
         {
             return;
         }
-        // The edit may be the cure for an attempt that hangs.
+        // The edit may fix a hung attempt.
         end(status, Err(Reason::JobFailed.because("an edit interrupted the backup")), now);
     }
     status.next = None;
@@ -167,7 +168,7 @@ fn has_failed(status: &MqttBackupStatus, backup: &MqttBackup) -> bool {
     attempt.is_some_and(|a| a.failures > 0 && Some(a.generation) == backup.metadata.generation)
 }
 
-/// The time of the next attempt. Any number of missed times makes one backup due.
+/// The time of the next attempt. Missed runs are coalesced into one.
 fn due(
     status: &MqttBackupStatus,
     backup: &MqttBackup,
@@ -182,7 +183,7 @@ fn due(
     let is_edited = attempt.destination != target(backup)
         || (attempt.failures > 0 && !has_failed(status, backup));
     if is_requested || is_edited {
-        // The second of its start names an attempt.
+        // An attempt is identified by its start time in seconds.
         return attempt.started_at.0.checked_add(SignedDuration::from_secs(1)).ok();
     }
     let ended = attempt.ended_at.as_ref()?.0;
@@ -194,7 +195,7 @@ fn due(
 
 fn start(status: &mut MqttBackupStatus, backup: &MqttBackup, now: Timestamp) {
     let destination = target(backup);
-    // A routine run leaves the verdict of the previous one in place.
+    // A routine run keeps the previous run's `Ready` condition.
     if !has_failed(status, backup) {
         let message = format!("a backup to {destination} is running");
         let running = Finding::new("Ready", false, RUNNING, message);

@@ -1,15 +1,14 @@
-//! Evens the clients out among the brokers. Pure.
+//! Rebalances clients across brokers. Pure.
 //!
-//! A broker can only disconnect a client. A load balancer, or the client, chooses where it goes then.
-//! So [`step_for`] moves the surplus in rounds, and looks at what each round has gained:
+//! A broker can only disconnect a client; a load balancer or the client picks the next broker.
+//! [`step_for`] therefore moves surplus clients in rounds, and measures the effect of each:
 //!
-//! - It begins with a few clients, and only those that arrive at an emptier broker pay for more.
-//! - It stops when the moved clients don't connect again.
-//! - All rounds together move about twice the cluster's clients at most.
+//! - It starts with a few clients, and moves more only if they reach a less loaded broker.
+//! - It stops when the moved clients do not reconnect.
+//! - The total number of moves is at most about twice the number of clients.
 //!
-//! [`Situation::decide`] stands above the planner. It evens a cluster out once for each time that a
-//! broker has come or come back. Its memory is a note that the first broker keeps, so it outlives the
-//! operator and costs the API server nothing.
+//! [`Situation::decide`] runs the planner once each time a broker joins or returns. The first
+//! broker stores its checkpoint, which survives operator restarts without API server writes.
 
 mod planner;
 mod supervisor;

@@ -1,4 +1,4 @@
-//! The next round of moves, from the number of clients on each broker. Pure.
+//! Plans the next round of client moves from each broker's client count. Pure.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -7,44 +7,44 @@ use broker_admin_api::MoveRequest;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// A broker that differs from its share by no more clients than this is left alone.
+/// The tolerated deviation from a broker's share, in clients.
 const FEW: i64 = 10;
-/// A round takes this long at most. A pause or a failure therefore ends the moves soon.
+/// The maximum duration of a round, so that a pause or failure stops the moves soon.
 const ROUND_SECONDS: i64 = 10;
-/// The time for the brokers to count the last client of a round out.
+/// The time for client counts to reflect a round's last disconnect.
 const COUNTED: SignedDuration = SignedDuration::from_millis(500);
-/// How long the next round waits for the very last client of the one before.
+/// How long to wait for all clients of a round to reconnect.
 const ALL_BACK: SignedDuration = SignedDuration::from_secs(3);
-/// How long it waits for most of them.
+/// How long to wait for most clients of a round to reconnect.
 const MOST_BACK: SignedDuration = SignedDuration::from_mins(1);
-/// After this time, missing clients have left for reasons of their own.
+/// After this time, missing clients are no longer attributed to the moves.
 const STALE: SignedDuration = SignedDuration::from_mins(2);
-/// The seconds before each new try. A load balancer may need minutes to take a new broker in.
+/// Retry delays in seconds. A load balancer may need minutes to add a new broker.
 const RETRY_SECONDS: [i64; 3] = [5, 30, 180];
-/// No broker has more clients. This keeps the sums far from overflowing.
+/// Caps a broker's client count so that sums cannot overflow.
 const CLIENTS_MAX: i64 = 1 << 26;
 
-/// How clients are moved.
+/// The rate and retry settings for client moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// Clients that all brokers together disconnect each second; 0: the default [`pace`](crate::rollout::pace).
+    /// Disconnects per second, cluster-wide; 0 for the default [`pace`](crate::rollout::pace).
     pub clients_per_second: u32,
-    /// Whether moves that have gained nothing are tried again, for some minutes.
+    /// Whether ineffective moves are retried for a few minutes.
     pub is_patient: bool,
 }
 
-/// What the rounds so far have left for the next one.
+/// The state carried from one round to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
-    /// All clients before the last round.
+    /// The total client count before the last round.
     clients: u32,
-    /// The most clients before any round.
+    /// The highest client count before any round.
     peak: u32,
-    /// What the brokers lacked of their share of `peak`, before the last round.
+    /// The brokers' total deficit against their shares of `peak`, before the last round.
     lack: u32,
-    /// Moves that are paid for and not made yet.
+    /// The remaining budget of moves.
     credit: u32,
-    /// Moves of the last round; 0 once its clients are known to be back.
+    /// Moves in the last round; 0 once its clients have reconnected.
     round: u32,
     /// Moves of all rounds.
     moved: u32,
@@ -56,16 +56,16 @@ pub struct Ledger {
 /// One broker's part in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The broker, by its place among those that were given.
+    /// The broker's index in the input.
     pub broker: usize,
     /// How many clients it disconnects.
     pub clients: u32,
-    /// Its part of the pace.
+    /// Its share of the disconnect rate.
     pub clients_per_second: u32,
 }
 
 impl Move {
-    /// What the broker is asked.
+    /// The request to send to the broker.
     #[must_use]
     pub fn request(&self) -> MoveRequest {
         let (clients, clients_per_second) = (self.clients.into(), self.clients_per_second);
@@ -73,39 +73,39 @@ impl Move {
     }
 }
 
-/// What is done next.
+/// The next rebalancing step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The last round may still take effect.
     Wait,
-    /// Keep the ledger, and then make these moves, if there are any.
+    /// Store the state, then perform these moves, if any.
     Round(Vec<Move>, Ledger),
-    /// Nothing more is moved.
+    /// Rebalancing has finished.
     End(Outcome),
 }
 
-/// Why nothing more is moved.
+/// Why rebalancing finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Each broker is near its share.
     Even,
-    /// Moves gain nothing.
+    /// Moves do not improve the balance.
     Stuck,
-    /// So many clients have not connected again.
+    /// This many clients have not reconnected.
     Missing(u32),
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Even => f.write_str("the load is even"),
+            Self::Even => f.write_str("the load is balanced"),
             Self::Stuck => f.write_str(
-                "the load stays uneven, because clients return to the same broker, or are \
-                 subscribers that would miss messages while they move",
+                "the load remains unbalanced, because clients return to the same broker, or are \
+                 subscribers that would miss messages if moved",
             ),
             Self::Missing(clients) => write!(
                 f,
-                "no more clients are moved, because {clients} have not connected again within a minute"
+                "rebalancing stopped, because {clients} clients have not reconnected within a minute"
             ),
         }
     }
@@ -117,8 +117,8 @@ pub fn is_even(clients: &[u64]) -> bool {
     Load::of(clients).is_even()
 }
 
-/// The next step for brokers with so many clients, none of which is moving any. `ledger` is that of the
-/// last round, and `None` before the first.
+/// The next step, given the client counts of brokers with no moves in progress. `ledger` is the
+/// last round's state, or `None` before the first.
 #[must_use]
 pub(super) fn next_step(
     clients: &[u64],
@@ -134,19 +134,19 @@ pub(super) fn next_step(
     if load.is_even() {
         return Step::End(Outcome::Even);
     }
-    // Shares are measured by the peak, so that a client that stays away is no gain.
+    // Shares are based on the peak, so that a client that stays offline is not progress.
     let peak = ledger.map_or(0, |ledger| ledger.peak.into()).max(load.total);
     let (lack, probe) = (load.lack(peak), (FEW * load.brokers()).max(peak / 200));
     let (mut credit, mut retries, mut moved) = (probe, 0, 0);
     if let Some(ledger) = ledger {
-        // A random choice among n brokers takes n moves to fill one place. A gain pays for twice that.
+        // Random routing over n brokers takes n moves per useful one. Each earns twice that.
         let earned = 2 * load.brokers() * (i64::from(ledger.lack) - lack);
         credit = i64::from(ledger.credit).min(probe) + earned;
         (retries, moved) = (ledger.retries, ledger.moved.into());
         if credit <= 0 {
             let pause = RETRY_SECONDS.get(usize::from(retries)).filter(|_| pace.is_patient);
             if now.duration_since(ledger.ends_at).as_secs() < *pause.unwrap_or(&RETRY_SECONDS[0]) {
-                // Clients that leave during the pause are not the last round's.
+                // Clients that leave during the backoff are not attributed to the last round.
                 let back = Ledger { round: 0, ..*ledger };
                 return if back == *ledger { Step::Wait } else { Step::Round(Vec::new(), back) };
             } else if pause.is_none() {
@@ -178,7 +178,7 @@ pub(super) fn next_step(
 }
 
 impl Ledger {
-    /// The step while clients of the last round are away; `None` when enough are back.
+    /// The step while the last round's clients are offline; `None` once enough have reconnected.
     fn await_return(&self, total: i64, now: Timestamp) -> Option<Step> {
         let late = now.duration_since(self.ends_at);
         let missing = i64::from(self.clients) - total;
@@ -215,17 +215,17 @@ impl Load {
         self.clients.iter().all(|count| (count * self.brokers() - self.total).abs() <= tolerance)
     }
 
-    /// What the brokers lack of their shares of so many clients.
+    /// The brokers' total deficit against their shares of `total` clients.
     fn lack(&self, total: i64) -> i64 {
         self.clients.iter().map(|count| (total / self.brokers() - count).max(0)).sum()
     }
 
-    /// Divides at most so many moves, and the pace, among the brokers by their surplus.
+    /// Splits `rate` and up to `clients_max` moves among the brokers by their surplus.
     fn moves(&self, clients_max: i64, rate: i64) -> Vec<Move> {
         let surplus = self.clients.iter().map(|count| count - self.total / self.brokers());
         let mut full: Vec<_> = surplus.enumerate().filter(|(_, surplus)| *surplus > 0).collect();
         full.sort_by_key(|(_, surplus)| Reverse(*surplus));
-        // Each of them gets at least one client, and one a second.
+        // Each broker moves at least one client, at a rate of at least one per second.
         full.truncate(narrow(clients_max.min(rate)) as usize);
         let (count, all) =
             (full.len() as i64, full.iter().map(|(_, surplus)| surplus).sum::<i64>());

@@ -1,4 +1,4 @@
-//! The planner against fleets that behave in every way. [`run`] checks the rules of each round.
+//! Tests of the planner with simulated clients. [`run`] checks each round's invariants.
 
 use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;

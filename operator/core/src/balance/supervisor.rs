@@ -1,4 +1,4 @@
-//! When the operator evens a cluster out, and what it remembers of that. Pure.
+//! Decides when to rebalance a cluster, and checkpoints the progress. Pure.
 
 use broker_admin_api::{BrokerStatus, MoveRequest};
 use jiff::Timestamp;
@@ -8,36 +8,36 @@ use super::planner::{Ledger, Move, Outcome, Pace, Step, next_step};
 use crate::news::News;
 use crate::rollout::{Observed, ValidatedRollout};
 
-/// The facts of one pass.
+/// The inputs of one reconcile.
 #[derive(Clone, Copy, Debug)]
 pub struct Situation<'a> {
     /// The cluster's `spec.rollout`.
     pub rollout: &'a ValidatedRollout,
     /// Every broker, by ordinal.
     pub observed: &'a [Observed],
-    /// Whether the planners of membership and rollout have nothing left to do.
+    /// Whether the membership and rollout planners are idle.
     pub is_settled: bool,
     /// The time.
     pub now: Timestamp,
 }
 
-/// The outcome of one pass.
+/// The result of one reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// What brokers are asked, by name. The first request stores the note: if it fails, no other is sent.
+    /// Requests by broker name. The first stores the checkpoint: if it fails, the rest are skipped.
     pub requests: Vec<(String, MoveRequest)>,
-    /// What people are told once the note is stored.
+    /// The Event to publish once the checkpoint is stored.
     pub news: Option<News>,
-    /// Whether the cluster should be looked at again soon.
+    /// Whether the cluster should be reconciled again soon.
     pub is_under_way: bool,
 }
 
-/// What the first broker keeps for the operator.
+/// The rebalancing state that the first broker stores for the operator.
 #[derive(Serialize, Deserialize)]
 struct Note {
-    /// Changes when a broker is added, removed, restarted, drained or cut off.
+    /// Changes when a broker is added, removed, restarted, drained or partitioned.
     occasion: String,
-    /// `None`: this occasion is dealt with.
+    /// `None` once rebalancing for this `occasion` has finished.
     ledger: Option<Ledger>,
 }
 
@@ -53,7 +53,7 @@ impl Situation<'_> {
             return None;
         }
         let brokers: Vec<_> = self.observed.iter().map(taking_clients).collect::<Option<_>>()?;
-        // An older broker reports no moves, and can make none.
+        // An older broker neither reports nor supports moves.
         let moves: Vec<_> = brokers.iter().map(|one| one.moves.as_ref()).collect::<Option<_>>()?;
         let lives = brokers.iter().zip(&moves);
         let occasion: String =
@@ -109,11 +109,11 @@ fn taking_clients(broker: &Observed) -> Option<&BrokerStatus> {
     (status.ready && is_staying && broker.is_ready_for_platform()).then_some(status)
 }
 
-/// People hear of the first round and of the end. A cluster that was even anyway is no news.
+/// The Event for the first round or the outcome. An already balanced cluster gets none.
 fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<News> {
     let (is_problem, reason, what) = match (step, has_begun) {
         (Step::Round(..), false) => {
-            (false, "Rebalancing", "clients are moved to even the load".into())
+            (false, "Rebalancing", "moving clients to rebalance the load".into())
         }
         (Step::End(even @ Outcome::Even), true) => (false, "Rebalanced", even.to_string()),
         (Step::End(outcome), true) => (true, "NotRebalanced", outcome.to_string()),

@@ -1,4 +1,4 @@
-//! When the operator evens a cluster out, and when it leaves it alone.
+//! Tests of when the operator rebalances a cluster.
 
 use broker_admin_api::{BrokerStatus, MoveStatus};
 use jiff::{SignedDuration, Timestamp};

@@ -1,4 +1,4 @@
-//! Amounts of bytes for people and manifests. Pure.
+//! Formats and rounds byte quantities. Pure.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The measured costs that a plan is calculated from. `mqtt-bench capacity` writes them. Pure.
+//! The measured resource costs for capacity plans, as written by `mqtt-bench capacity`. Pure.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -14,7 +14,7 @@ pub struct Figures {
     pub(super) devices: Devices,
 }
 
-/// The origin of figures.
+/// The origin of the measurements.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Source {
     /// The command that repeats the measurement.
@@ -40,9 +40,9 @@ pub(super) struct Traffic {
     pub(super) payload_bytes: u32,
     /// Resident memory after traffic, with empty queues.
     pub(super) memory_bytes: u64,
-    /// QoS 0, 1 and 2 without durable sessions.
+    /// QoS 0, 1 and 2 without persistent sessions.
     pub(super) live: [Curve; 3],
-    /// QoS 1 and 2 for durable sessions.
+    /// QoS 1 and 2 for persistent sessions.
     pub(super) durable: [Curve; 2],
     /// CPU time of a durable message of QoS 1 and 2 at full speed, when log entries are full.
     pub(super) log_micros: [f64; 2],
@@ -73,7 +73,7 @@ pub(super) struct Device {
     pub(super) will: Cost,
 }
 
-/// The bytes that one thing takes in each broker.
+/// The memory cost of one item on each broker, in bytes.
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(super) struct Cost {
     /// In the broker with the connection.
@@ -84,7 +84,7 @@ pub(super) struct Cost {
     pub(super) leader: u32,
 }
 
-/// The queues of durable sessions, on every broker.
+/// The cost of persistent session queues, on every broker.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Queues {
     /// A queued message of any size.
@@ -93,8 +93,8 @@ pub(super) struct Queues {
     pub(super) message_disk_bytes: u32,
 }
 
-/// Cores by messages a second. A message costs less at a higher rate, because more of them share a
-/// wake-up and a log entry.
+/// CPU cores as a function of message rate. A message costs less at a higher rate, because more
+/// messages share a wake-up and a Raft log entry.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "Vec<Point>")]
 pub(super) struct Curve(Vec<Point>);
@@ -105,7 +105,7 @@ struct Point {
     cores: f64,
 }
 
-/// A file holds no usable figures.
+/// A measurements file is invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}: write the file with `mqtt-bench capacity --file FILE`")]
 pub struct FiguresError(String);

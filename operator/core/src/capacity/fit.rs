@@ -1,6 +1,6 @@
-//! Whether the memory and the disk of a spec can hold the queues that it allows. Pure.
+//! Checks that a spec's memory and disk can hold its queues at their limits. Pure.
 //!
-//! The answer follows from the spec and the pods' limit alone, so neither traffic nor new figures change it.
+//! The result depends only on the spec and the pods' memory limit, not on traffic or benchmarks.
 
 use broker_config::{BUDGET_PERCENT, Config, Durability};
 use k8s_openapi::api::core::v1::Pod;
@@ -11,16 +11,16 @@ use super::amount::{Bytes, GIB, MIB};
 use crate::cluster::{Platform, ValidatedCluster, configuration};
 use crate::condition::Finding;
 
-/// The condition. It is a warning, and no part of `Ready`.
+/// The condition type. It is a warning and does not affect `Ready`.
 pub const QUEUES_FIT: &str = "QueuesFit";
 
 /// The memory of a durable message whose bytes are on disk.
 pub(super) const MESSAGE_MEMORY_BYTES: u64 = 32;
-/// What a segment file adds to a message.
+/// The per-message overhead in a segment file.
 const MESSAGE_SEGMENT_BYTES: u64 = 30;
-/// A message's place in its queue, in a snapshot.
+/// The size of a queue entry in a snapshot.
 const MESSAGE_SNAPSHOT_BYTES: u64 = 20;
-/// Hardly any packet is smaller.
+/// A practical lower bound for a packet's size.
 const MESSAGE_BYTES_MIN: u64 = 16;
 /// Segment files hold up to twice their live bytes before compaction, and two snapshots exist at once.
 const QUEUE_COPIES: u64 = 2;
@@ -29,7 +29,7 @@ const STATE_COPIES: u64 = 3;
 /// The log that a broker keeps even with empty queues, and its reserve.
 const LOG_BYTES: u64 = 256 * MIB;
 
-/// The volume for queues with these limits, and for so many bytes of retained messages and sessions.
+/// The volume size for these queue limits plus `state` bytes of retained messages and sessions.
 pub(super) fn disk_needed(bytes_max: u64, messages_max: u64, state: u64) -> u64 {
     let messages = messages_max.min(bytes_max / MESSAGE_BYTES_MIN);
     let index = messages.saturating_mul(MESSAGE_SEGMENT_BYTES + MESSAGE_SNAPSHOT_BYTES);
@@ -37,7 +37,7 @@ pub(super) fn disk_needed(bytes_max: u64, messages_max: u64, state: u64) -> u64 
     queues.saturating_add(state.saturating_mul(STATE_COPIES)).saturating_add(LOG_BYTES)
 }
 
-/// What streams of so many bytes add to a volume. They share the segment files of the queues.
+/// The disk space for `bytes` of streams, which share the queues' segment files.
 pub(crate) const fn stream_disk(bytes: u64) -> u64 {
     bytes.saturating_mul(QUEUE_COPIES)
 }
@@ -58,8 +58,8 @@ pub fn queues_fit(cluster: &ValidatedCluster) -> Option<Finding> {
     fit(cluster, memory_limit(cluster))
 }
 
-/// The same where the spec has no memory limit and a broker's pod has one, as a LimitRange gives it.
-/// `None` in every other case.
+/// As [`queues_fit`], for a memory limit that only the pod has, such as from a LimitRange. `None`
+/// in every other case.
 #[must_use]
 pub fn queues_fit_in(cluster: &ValidatedCluster, pod: &Pod) -> Option<Finding> {
     if memory_limit(cluster).is_some() {
@@ -98,8 +98,8 @@ fn fit(cluster: &ValidatedCluster, limit: Option<u64>) -> Option<Finding> {
         (Some(reason), _) => {
             return Some(Finding::new(QUEUES_FIT, false, *reason, messages.join("; ")));
         }
-        (None, Some(_)) => "the brokers have room for full queues",
-        (None, None) => "no memory limit is set, so limits that follow from memory are not checked",
+        (None, Some(_)) => "the brokers have capacity for full queues",
+        (None, None) => "no memory limit is set, so limits derived from it are not checked",
     };
     Some(Finding::new(QUEUES_FIT, true, "WithinResources", message))
 }

@@ -1,4 +1,4 @@
-//! Tests of the warning about queues.
+//! Tests of the `QueuesFit` condition.
 
 use super::queues_fit;
 use crate::cluster::fixture::validated;

@@ -1,4 +1,4 @@
-//! A fleet of devices, and the assumptions that its plan rests on. Pure.
+//! The device fleet and workload assumptions that a capacity plan is based on. Pure.
 
 use serde::Serialize;
 
@@ -7,7 +7,7 @@ use super::plan::{BROKERS_MAX, BROKERS_MIN};
 
 /// Topic, header and properties of a message.
 const ENVELOPE_BYTES: u64 = 64;
-/// What a stream adds to a packet: its identifier, and the names of its client and user.
+/// A stream's per-message overhead: message ID, client ID and username.
 const STAMP_BYTES: u64 = 100;
 /// The largest packet that brokers pass to each other. Source: `broker_config`.
 const PACKET_BYTES_MAX: u64 = 7 * MIB;
@@ -18,9 +18,9 @@ pub(super) const QUEUE_LENGTH_MAX: u64 = 100_000_000;
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Fleet {
-    /// Devices. Each has one connection and, above QoS 0, one durable session.
+    /// The device count. Each has one connection and, above QoS 0, one persistent session.
     pub devices: u64,
-    /// Messages a second for each device.
+    /// Messages per second per device.
     pub rate: f64,
     /// Bytes of a payload.
     pub payload_bytes: u64,
@@ -38,24 +38,24 @@ pub struct Fleet {
     pub filters: u32,
     /// Whether each device has a will.
     pub wills: bool,
-    /// Whether the brokers speak TLS with the devices.
+    /// Whether the devices use TLS.
     pub tls: bool,
-    /// So many brokers, however large they get. `None`: the fewest within the limits of a broker.
+    /// A fixed broker count, ignoring the per-broker limits; `None` for the fewest within them.
     pub brokers: Option<u64>,
-    /// The share that is added to every need: 0.3 for 30%.
+    /// The headroom added to every requirement: 0.3 for 30%.
     pub headroom: f64,
-    /// The most cores that a broker can get. It starts a worker for each.
+    /// The maximum cores per broker. A broker starts one worker per core.
     pub broker_cores_max: f64,
-    /// The most memory that a broker can get.
+    /// The maximum memory per broker.
     pub broker_memory_bytes_max: u64,
-    /// The most connections that a broker should have.
+    /// The maximum connections per broker.
     pub broker_connections_max: u32,
 }
 
 /// Why a fleet has no plan. Messages name the flags of `mqtt-operator plan`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FleetError {
-    /// A number makes no sense.
+    /// A value is out of range.
     #[error("--{flag} must be {range}")]
     OutOfRange {
         /// The flag, without dashes.
@@ -85,7 +85,7 @@ impl Fleet {
             ("devices", "from 1 to 1000000000", (1..=1_000_000_000).contains(&self.devices)),
             (
                 "rate",
-                "from 0 to 1000000 messages a second for each device",
+                "from 0 to 1000000 messages per second per device",
                 (0.0..=1e6).contains(&self.rate),
             ),
             (
@@ -136,12 +136,12 @@ impl Fleet {
         self.rate * f64::from(self.subscribers)
     }
 
-    /// Deliveries a second.
+    /// Deliveries per second.
     pub(super) fn deliveries(&self) -> f64 {
         self.devices as f64 * self.deliveries_per_device()
     }
 
-    /// Published messages a second.
+    /// Published messages per second.
     pub(super) fn messages(&self) -> f64 {
         self.devices as f64 * self.rate
     }
@@ -156,7 +156,7 @@ impl Fleet {
         self.payload_bytes + ENVELOPE_BYTES
     }
 
-    /// Messages that wait for one device at the end of its outage. QoS 0 is not kept.
+    /// Messages queued for one device at the end of its outage. QoS 0 is not queued.
     #[must_use]
     pub fn queue_length(&self) -> u64 {
         if self.qos == 0 || self.offline == 0.0 {

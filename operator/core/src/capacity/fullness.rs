@@ -1,4 +1,4 @@
-//! `status.capacity`: one line on how full a cluster is. Pure.
+//! `status.capacity`: a one-line summary of resource utilisation. Pure.
 
 use std::cmp::Reverse;
 
@@ -12,7 +12,7 @@ const STEP: u64 = 10;
 /// around a step causes one write.
 const HYSTERESIS: u64 = 5;
 
-/// The fullest broker's share of each resource, highest first, as `queues 40%, disk 10%`.
+/// The highest utilisation of each resource, in descending order: `queues 40%, disk 10%`.
 ///
 /// `before` is the line in the status now. `None` if no broker reports its usage.
 #[must_use]

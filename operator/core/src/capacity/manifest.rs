@@ -1,4 +1,4 @@
-//! A plan as an `MqttCluster`. Pure.
+//! Renders a capacity plan as an `MqttCluster` manifest. Pure.
 
 use broker_config::{ListenerLimits, Mqtt, Sessions};
 use operator_api::latest::Listener;

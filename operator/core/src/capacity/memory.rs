@@ -1,4 +1,4 @@
-//! The memory of the fullest broker, part by part. That broker is the leader. Pure.
+//! The estimated memory breakdown of the Raft leader, which uses the most memory. Pure.
 
 use broker_config::DURABLE_CACHE_BYTES;
 use serde::Serialize;
@@ -16,15 +16,15 @@ const STREAM_BYTES_PER_INDEX_BYTE: u64 = (256 << 10) / 300;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Memory {
-    /// The program, its workers and a second of traffic.
+    /// The process, its workers and one second of traffic.
     pub process: u64,
     /// Its own clients, with their sessions and filters.
     pub own_clients: u64,
-    /// What TLS adds to their connections.
+    /// The TLS overhead of those clients.
     pub tls: u64,
     /// Its copies of the sessions and filters of the other brokers' clients.
     pub other_clients: u64,
-    /// The claims of all client identifiers.
+    /// The ownership table of all client IDs.
     pub claims: u64,
     /// The wills of all clients.
     pub wills: u64,
@@ -35,7 +35,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// For a broker with so many of the fleet's connections, while so many messages wait.
+    /// The estimate for a broker with `connections` clients and `waiting` queued messages.
     pub(super) fn of(fleet: &Fleet, figures: &Figures, connections: u64, waiting: u64) -> Self {
         let Figures { connection, traffic, queues, devices, .. } = figures;
         let device = if fleet.qos > 0 { &devices.durable } else { &devices.live };
@@ -68,15 +68,15 @@ impl Memory {
         }
     }
 
-    /// Each part, with its name for people.
+    /// Each part with its display name.
     #[must_use]
     pub const fn parts(&self) -> [(&'static str, u64); 8] {
         [
             ("process and workers", self.process),
-            ("its own clients, with sessions and filters", self.own_clients),
-            ("their TLS", self.tls),
-            ("sessions and filters of the others' clients", self.other_clients),
-            ("claims of all clients", self.claims),
+            ("local clients, with sessions and filters", self.own_clients),
+            ("TLS of local clients", self.tls),
+            ("sessions and filters of remote clients", self.other_clients),
+            ("client ID ownership", self.claims),
             ("wills", self.wills),
             ("queued messages", self.queues),
             ("the stream", self.stream),

@@ -1,5 +1,4 @@
-//! Capacity: the size of a cluster for a fleet, whether a spec can hold its own queues, and how full
-//! a running cluster is. Pure.
+//! Capacity planning, queue limit checks and utilisation reporting. Pure.
 
 mod amount;
 mod figures;
@@ -24,6 +23,6 @@ pub use fullness::fullness;
 pub use memory::Memory;
 pub use plan::{Bottleneck, Plan, Size, plan};
 
-/// The percentage of its memory budget from which a broker holds publishers back.
+/// The percentage of its memory budget at which a broker applies backpressure to publishers.
 /// Source: `broker_core::memory_budget`.
 const USABLE_PERCENT: u64 = 70;

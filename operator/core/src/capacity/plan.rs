@@ -1,4 +1,4 @@
-//! The smallest cluster that serves a fleet with one broker down. Pure.
+//! Calculates the smallest cluster that serves a fleet with one broker down. Pure.
 
 use broker_config::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Retained};
 use serde::Serialize;
@@ -11,23 +11,23 @@ use super::fleet::{Fleet, FleetError};
 use super::memory::Memory;
 use crate::cluster::names::REPLICAS_MAX;
 
-/// The smallest cluster that survives a loss. The figures are measured on it.
+/// The smallest cluster that survives a broker failure. The costs are measured at this size.
 pub(super) const BROKERS_MIN: u64 = 3;
 /// The API's limit of `spec.replicas`.
 pub(super) const BROKERS_MAX: u64 = REPLICAS_MAX as u64;
 /// An estimate for a session, a filter or a will in a snapshot.
 const RECORD_DISK_BYTES: u64 = 64;
-/// What the small will of a clean session counts towards its limit, with its topic and names.
+/// The accounted size of a clean session's small will, including its topic and names.
 const KEPT_WILL_BYTES: u64 = 384;
 /// That limit, in percent of the memory budget. A will beyond it doesn't survive its broker.
 const WILLS_PERCENT: u64 = 10;
-/// The clients of a lost broker connect again within this time.
+/// The clients of a failed broker reconnect within this time.
 const RECONNECT_SECONDS: f64 = 30.0;
-/// A silent device sends PINGREQ this often.
+/// An idle device sends PINGREQ this often.
 const KEEP_ALIVE_SECONDS: f64 = 60.0;
-/// The queues also have room for this much of all traffic, for subscribers that lag.
+/// Extra queue capacity for lagging subscribers, in seconds of total traffic.
 const LAG_SECONDS: f64 = 30.0;
-/// The least limits of all queues, in messages and bytes. Lower ones would save nothing.
+/// The minimum total queue limits, in messages and bytes. Lower limits would save nothing.
 const QUEUES_MIN: (u64, u64) = (500_000, 128 * MIB);
 
 /// The clusters that a fleet needs. All numbers after `bottleneck` are those of one cluster.
@@ -54,7 +54,7 @@ pub struct Plan {
     pub deliveries_per_second: f64,
     /// Whether that rate is above the highest one that was measured.
     pub is_extrapolated: bool,
-    /// Messages that wait at the end of an outage.
+    /// Messages queued at the end of an outage.
     pub queued_messages: u64,
     /// The value for `sessions.queued_messages_total_max`.
     pub queued_messages_total_max: u64,
@@ -82,18 +82,18 @@ pub struct Size {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(tag = "limit", content = "value", rename_all = "camelCase")]
 pub enum Bottleneck {
-    /// The leader orders only so many durable messages a second, after headroom.
-    #[error("one leader orders all durable messages, about {0} a second of this size")]
+    /// The leader's maximum rate of durable messages per second, after headroom.
+    #[error("one leader orders all durable messages, about {0} per second at this size")]
     Leader(u64),
-    /// Each broker would have so many connections.
+    /// The connections that each broker would need.
     #[error(
         "each of {BROKERS_MAX} brokers would need {0} connections, more than --broker-connections"
     )]
     Connections(u64),
-    /// Each broker would need so many thousandths of a core.
+    /// The millicores that each broker would need.
     #[error("each of {BROKERS_MAX} brokers would need {0}m of CPU, more than --broker-cores")]
     Cpu(u64),
-    /// Each broker would need so many bytes.
+    /// The bytes of memory that each broker would need.
     #[error("every broker keeps all sessions and queues, and would need {} of memory, more than --broker-memory", Bytes(*.0))]
     Memory(u64),
 }
@@ -205,7 +205,7 @@ impl Model<'_> {
 
     fn expected(&self, brokers: u64, waiting: u64) -> (Size, Memory) {
         let (fleet, Figures { connection, queues, .. }) = (self.fleet, self.figures);
-        // Offline devices count too, because they all come back.
+        // Offline devices count too, because they all reconnect.
         let connections = fleet.devices.div_ceil(brokers - 1);
         let handshakes = connections as f64 / brokers as f64 / RECONNECT_SECONDS;
         let cores = self.cores(brokers - 1) + handshakes * f64::from(connection.cpu_micros) / 1e6;
@@ -247,8 +247,8 @@ impl Model<'_> {
         log + live(rate * share) + traffic.live[0].cores(pings * share)
     }
 
-    /// The durable messages a second that fill one core, less headroom: one thread runs the log.
-    /// It is `None` if the fleet stays below that.
+    /// The durable message rate that saturates the Raft log's single thread, less headroom; `None`
+    /// if the fleet stays below it.
     fn exceeded_log_rate(&self) -> Option<f64> {
         let (index, rate) = self.logged()?;
         let traffic = &self.figures.traffic;
@@ -266,13 +266,13 @@ impl Model<'_> {
         &self.figures.traffic.live[usize::from(self.fleet.qos)]
     }
 
-    /// The index of the log's figures, and its messages a second. A stream logs QoS 0 too.
+    /// The index into the Raft log's costs, and its message rate. A stream logs QoS 0 too.
     fn logged(&self) -> Option<(usize, f64)> {
         let of_stream = self.fleet.stream_seconds.map(|_| (0, self.fleet.messages()));
         self.durable().map(|index| (index, self.fleet.deliveries())).or(of_stream)
     }
 
-    /// The index of the figures for durable sessions; `None` at QoS 0.
+    /// The index into the costs of persistent sessions; `None` at QoS 0.
     fn durable(&self) -> Option<usize> {
         usize::from(self.fleet.qos).checked_sub(1)
     }

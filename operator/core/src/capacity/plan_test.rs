@@ -1,4 +1,4 @@
-//! Tests of plans, with round figures that can be followed by hand.
+//! Tests of capacity plans, with round costs that are easy to verify.
 
 use operator_api::admit::Admission;
 use operator_api::latest::MqttCluster;

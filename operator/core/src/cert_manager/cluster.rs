@@ -1,4 +1,4 @@
-//! The `Certificate`s of a cluster: its intermediate CA, and chains by server name. Pure.
+//! A cluster's cert-manager `Certificate`s: its intermediate CA and SNI server certificates. Pure.
 
 use data_encoding::HEXLOWER;
 use jiff::Timestamp;
@@ -17,11 +17,11 @@ use crate::cluster::{ClusterNames, Problem, ProblemReason};
 pub const ORDERED_BY_LABEL: &str = "mqtt.dunlin.io/ordered-by";
 /// The annotation by which cert-manager names the `Certificate` of a Secret.
 pub const CERTIFICATE_ANNOTATION: &str = "cert-manager.io/certificate-name";
-/// The field that orders the CA.
+/// The spec field that requests the CA.
 pub(crate) const AUTHORITY_FIELD: &str = "tls.authority.issuerRef";
-/// The life of the intermediate CA: five years, as the operator's own have.
+/// The intermediate CA's lifetime: five years, like the operator-managed ones.
 const AUTHORITY_DURATION: &str = "43800h0m0s";
-const NO_CA_ADVICE: &str = "name an issuer that can't sign a CA in tls.serverCertificates instead";
+const NO_CA_ADVICE: &str = "use an issuer that cannot sign a CA in tls.serverCertificates instead";
 
 /// The name of the `Certificate` and the Secret with a cluster's intermediate CA.
 #[must_use]
@@ -29,7 +29,7 @@ pub fn authority_secret(cluster: &str) -> String {
     format!("{cluster}-issued-ca")
 }
 
-/// The Secret with a CA that the operator does not keep itself: that of `secretName` or of `issuerRef`.
+/// The Secret of an externally managed CA, from `secretName` or `issuerRef`.
 #[must_use]
 pub fn given_authority_secret(cluster: &MqttCluster) -> Option<String> {
     let (name, authority) = (cluster.metadata.name.as_deref(), &cluster.spec.tls.authority);
@@ -53,14 +53,14 @@ pub(crate) fn dns_names(spec: &ServerCertificate) -> Vec<String> {
     names
 }
 
-/// One `Certificate` that a cluster wants.
+/// A `Certificate` that a cluster requires.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Order {
     /// The name of the `Certificate` and of its Secret.
     pub name: String,
-    /// The part of the spec that asks for it.
+    /// The spec field that requests it.
     pub field: String,
-    /// Who shall sign it.
+    /// The issuer that signs it.
     pub issuer: IssuerRef,
     /// The metadata of the `Certificate`.
     pub metadata: ObjectMeta,
@@ -68,7 +68,7 @@ pub struct Order {
     pub spec: Value,
 }
 
-/// The `Certificate`s that a spec asks for.
+/// The `Certificate`s that a spec requires.
 #[must_use]
 pub fn orders(cluster: &MqttCluster) -> Vec<Order> {
     let (name, tls) = (cluster.metadata.name.as_deref().unwrap_or_default(), &cluster.spec.tls);
@@ -115,12 +115,12 @@ fn private_key(algorithm: Option<KeyAlgorithm>) -> Value {
     key
 }
 
-/// Why an order is not filled.
+/// Why a `Certificate` has not been issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delay {
-    /// What to say.
+    /// The problem to report.
     pub problem: Problem,
-    /// Whether a person should look, even while an earlier certificate is in use.
+    /// Whether to warn even while an earlier certificate is in use.
     pub is_alarming: bool,
 }
 
@@ -167,7 +167,7 @@ impl Order {
         }
     }
 
-    /// Why the issuer, as JSON, will never fill this order. Such an order is not placed.
+    /// Why the issuer (as JSON) can never issue this `Certificate`, which is then not created.
     #[must_use]
     pub fn refusal_by(&self, issuer: &Value) -> Option<Delay> {
         (self.is_authority() && issuer["spec"]["acme"].is_object()).then(|| {
@@ -176,7 +176,7 @@ impl Order {
         })
     }
 
-    /// Why the issuer, as JSON, can't sign now. It is `null` if there is none.
+    /// Why the issuer cannot sign now. `issuer` is its JSON, or `null` if it does not exist.
     #[must_use]
     pub fn obstacle_of(&self, issuer: &Value) -> Option<Delay> {
         let name = &self.issuer;
@@ -189,7 +189,7 @@ impl Order {
         Some(self.failure(&format!("the {name} is not ready: {why}. Repair the issuer")))
     }
 
-    /// What the `Certificate` with this generation and status still lacks; `None` if it is issued.
+    /// Why the `Certificate` with this generation and status is pending; `None` if issued.
     #[must_use]
     pub fn delay(&self, generation: Option<i64>, status: &Value, now: Timestamp) -> Option<Delay> {
         let Self { name, issuer, field, .. } = self;
@@ -212,8 +212,9 @@ impl Order {
             return None;
         }
         let message = format!(
-            "{field}: the {issuer} has not issued the Certificate {name} yet. If this lasts, check \
-             that cert-manager runs and has approved the request: kubectl describe certificate {name}"
+            "{field}: the {issuer} has not issued the Certificate {name} yet. If this persists, \
+             check that cert-manager is running and has approved the request: kubectl describe \
+             certificate {name}"
         );
         let is_alarming =
             issuing.and_then(since).is_some_and(|at| now.duration_since(at) > PATIENCE);

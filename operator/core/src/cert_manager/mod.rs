@@ -1,7 +1,7 @@
-//! What the operator asks of cert-manager, and what its answers mean. Pure.
+//! Builds cert-manager resources and interprets their statuses. Pure.
 //!
-//! A cluster orders `Certificate`s, which cert-manager keeps in Secrets and renews ([`cluster`]). A user's certificate
-//! comes from a `CertificateRequest`, which needs no private key ([`user`]).
+//! A cluster uses `Certificate`s, which cert-manager stores in Secrets and renews ([`cluster`]). A
+//! user's certificate comes from a `CertificateRequest`, which needs no private key ([`user`]).
 
 pub mod cluster;
 pub mod user;
@@ -10,19 +10,19 @@ use jiff::{SignedDuration, Timestamp};
 use operator_api::IssuerRef;
 use serde_json::{Value, json};
 
-/// How long cert-manager may take to renew a certificate before a status says so.
+/// How long a renewal by cert-manager may take before the status reports it.
 pub const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
-/// The most characters of cert-manager's own words that go into a status.
+/// The maximum number of characters quoted from a cert-manager message.
 const QUOTE_MAX: usize = 400;
 
-/// What to do about a call of cert-manager's API that ended with this HTTP status; `None` if it says nothing of the
-/// installation.
+/// Advice for an HTTP status from cert-manager's API; `None` unless it indicates an installation
+/// problem.
 #[must_use]
 pub fn advice_for_status(code: u16) -> Option<&'static str> {
     match code {
-        404 => Some("cert-manager is not installed: install it, or leave issuerRef out"),
+        404 => Some("cert-manager is not installed: install it, or remove issuerRef"),
         403 => Some(
-            "check that the operator's chart is up to date: it grants the rights for cert-manager.io",
+            "check that the operator's chart is up to date: it grants the permissions for cert-manager.io",
         ),
         _ => None,
     }

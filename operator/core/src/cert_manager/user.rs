@@ -16,7 +16,7 @@ use crate::policy::{Problem, ProblemReason};
 /// How old a failed request must be before another one replaces it. cert-manager waits as long.
 pub const RETRY_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
-/// The source of identity by which a cluster offers an issuer to its users.
+/// The cluster's identity provider that offers this issuer to users.
 ///
 /// # Errors
 /// It has none.
@@ -31,7 +31,7 @@ pub fn offer<'a>(
     sources.find(offers).ok_or_else(|| {
         let message = format!(
             "x509.issuerRef: the MqttCluster {} does not offer the {issuer}: have it added to \
-             spec.authentication[].certificates.issuerRef there, or leave issuerRef out",
+             spec.authentication[].certificates.issuerRef there, or remove issuerRef",
             cluster.name
         );
         Problem::new(ProblemReason::IssuerNotOffered, message)
@@ -70,12 +70,12 @@ pub fn answer(name: &str, issuer: &IssuerRef, status: &Value) -> Result<Vec<u8>,
     }
     let why = match not_ready {
         _ if condition(status, "Approved", true).is_none() => {
-            "waits for approval. If this lasts, approve it or check that cert-manager runs".into()
+            "is waiting for approval. If this persists, approve it or check that cert-manager is running".into()
         }
         Some(ready) => {
-            format!("waits for the {issuer}: {}. If this lasts, check the issuer", quote(ready))
+            format!("is waiting for the {issuer}: {}. If this persists, check the issuer", quote(ready))
         }
-        None => format!("waits for the {issuer}. If this lasts, check the issuer"),
+        None => format!("is waiting for the {issuer}. If this persists, check the issuer"),
     };
     let message = format!("x509.issuerRef: the CertificateRequest {name} {why}");
     Err(Problem::new(ProblemReason::CertificatePending, message))
@@ -85,13 +85,13 @@ pub fn answer(name: &str, issuer: &IssuerRef, status: &Value) -> Result<Vec<u8>,
 #[must_use]
 pub fn failure(name: &str, why: &str) -> Problem {
     let message = format!(
-        "x509.issuerRef: the CertificateRequest {name} failed: {why}. Remove the cause. It is asked \
-         again after an hour, or when you delete it"
+        "x509.issuerRef: the CertificateRequest {name} failed: {why}. Fix the cause. The request \
+         is retried after an hour, or when you delete it"
     );
     Problem::new(ProblemReason::CertificateNotIssued, message)
 }
 
-/// When an unfinished request that was made at `made` is looked at again: soon at first, then once a minute.
+/// When to poll a pending request created at `made`: soon at first, then once a minute.
 #[must_use]
 pub fn next_look(made: Timestamp, now: Timestamp) -> Timestamp {
     let pause = now.duration_since(made);

@@ -1,5 +1,5 @@
-//! The spec that was last accepted, kept beside the brokers' configuration: while an edit can't be
-//! acted upon, the cluster goes on by it, also after the operator was restarted. Pure.
+//! The last accepted spec, stored in the brokers' ConfigMap. The cluster keeps running with it
+//! while an edit is invalid, even across operator restarts. Pure.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use operator_api::latest::{MqttCluster, MqttClusterSpec};
@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::build::ACCEPTED;
 use crate::rollout::History;
 
-/// What is kept.
 #[derive(Serialize, Deserialize)]
 struct Accepted {
     generation: Option<i64>,
@@ -17,7 +16,7 @@ struct Accepted {
     history: History,
 }
 
-/// A spec that was validated and the history of its rollouts, as they are kept: JSON.
+/// Serialises a validated spec and its rollout history as JSON.
 #[must_use]
 pub fn record(cluster: &MqttCluster, history: &History) -> String {
     let (spec, history) = (cluster.spec.clone(), history.clone());

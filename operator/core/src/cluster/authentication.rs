@@ -1,4 +1,4 @@
-//! `[[authentication]]` and `[control]` of the brokers' configuration, from the spec. Pure.
+//! Renders `[[authentication]]` and `[control]` of the broker configuration. Pure.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use crate::to_config::ToConfig;
 
 pub(crate) const CERTIFICATE: Content = Content::Pem("CERTIFICATE");
 
-/// Finds sources that no client can reach, and groups that no MqttAcl can name.
+/// Finds identity providers that no listener uses, and groups that no MqttAcl can refer to.
 pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
     let mut problems = Vec::new();
     for source in &cluster.authentication {
@@ -30,7 +30,10 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
         });
         // The broker's own checks cover certificates.
         if !is_asked && source.certificates.is_none() {
-            note("no listener asks this source: allow password on one of its listeners".into());
+            note(
+                "no listener uses this identity provider: allow password on one of its listeners"
+                    .into(),
+            );
         }
         if let Some(spec) = source.certificates.as_ref().filter(|spec| spec.issuer_ref.is_some())
             && (spec.username_from != api::UsernameFrom::CommonName
@@ -38,7 +41,7 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
                 || groups(source).next().is_some())
         {
             note(
-                "with issuerRef it admits only MqttUsers: leave identity, groups and usernameFrom out".into(),
+                "with issuerRef it accepts only MqttUsers: remove identity, groups and usernameFrom".into(),
             );
         }
         if let Some(group) = groups(source).find(|group| group.starts_with('$')) {
@@ -49,7 +52,7 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
     problems
 }
 
-/// `[control]`; `None` while nobody could use it.
+/// `[control]`; `None` if no client could use it.
 pub(super) fn control(
     cluster: &ValidatedCluster,
     files: &mut SecretFiles,
@@ -62,7 +65,7 @@ pub(super) fn control(
     })
 }
 
-/// `[[authentication]]`. It names files, and holds no secret.
+/// `[[authentication]]`. It refers to files and contains no secrets.
 pub(super) fn sources(
     cluster: &ValidatedCluster,
     files: &mut SecretFiles,
@@ -107,7 +110,7 @@ pub(crate) fn from_file(file: PathBuf) -> Secret {
     Secret::File { file }
 }
 
-/// The user name and the password in a Secret, each with the content that it must have.
+/// The username and password entries of a Secret, each with its required content.
 fn credentials(
     secret: Option<&SecretName>,
     [username, password]: [Content; 2],

@@ -1,4 +1,4 @@
-//! Sources of identity and dynamic security, from a spec to the brokers' files.
+//! Tests of the configuration rendered for identity providers and dynamic security.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn a_source_that_cannot_work_is_refused_with_advice() {
     let listener = "listeners: [{name: a, port: 8883, authentication: [x509]}], authentication";
     for (spec, advice) in [
         (SOURCES.replace("authentication", listener), "allow password on one of its listeners"),
-        (SOURCES.replace("pumps", "'k8s:anonymous'"), "are the operator's own"),
+        (SOURCES.replace("pumps", "'k8s:anonymous'"), "are reserved for the operator"),
         (SOURCES.replace("pumps", "$outside"), "are reserved"),
         (SOURCES.replace("2m", "soon"), "cache_seconds"),
     ] {

@@ -1,6 +1,6 @@
-//! The identity of a cluster. Pure.
+//! Generates cluster IDs. Pure.
 
-/// The digits of an identity: Crockford's base 32, in which nothing looks like something else.
+/// Crockford's base 32 alphabet, which has no ambiguous characters.
 const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 /// A new `clusterID`: the time (milliseconds since 1970, 48 bits) and 80 random bits, 26 digits that

@@ -1,4 +1,4 @@
-//! The brokers' configuration file, as the broker itself reads it. Pure.
+//! Renders `broker.toml` for a cluster. Pure.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -19,19 +19,18 @@ use super::overlay::{merged, refused};
 use super::{Problem, SecretFiles, ValidatedCluster, authentication};
 use crate::to_config::ToConfig;
 
-/// Where a broker finds its files and which addresses it binds: what differs between platforms.
+/// The platform-specific file paths and bind addresses of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
-    /// Folder for identity, log and state.
+    /// Directory for the node ID, Raft log and state.
     pub data_dir: PathBuf,
-    /// Folder with `tls.crt` and `tls.key` of the server certificate.
+    /// Directory with `tls.crt` and `tls.key` of the server certificate.
     pub server_tls_dir: PathBuf,
-    /// Folder with `tls.crt`, `tls.key` and `ca.crt` of the peer certificate; may hold
-    /// `{ordinal}`.
+    /// Directory with the peer `tls.crt`, `tls.key` and `ca.crt`; may contain `{ordinal}`.
     pub peer_tls_dir: PathBuf,
-    /// Folder with `client-ca.crt` and `admin-ca.crt`.
+    /// Directory with `client-ca.crt` and `admin-ca.crt`.
     pub trust_dir: PathBuf,
-    /// Folder with the copies of [`SecretFiles`].
+    /// Directory with the copies of [`SecretFiles`].
     pub copies_dir: PathBuf,
     /// Address and port for links from other brokers.
     pub peer_listen: SocketAddr,
@@ -39,7 +38,7 @@ pub struct Placement {
     pub admin_listen: SocketAddr,
     /// Address and port of the console; `None`: it has no port of its own.
     pub console_listen: Option<SocketAddr>,
-    /// How the other brokers are found.
+    /// The peer discovery method.
     pub discovery: RawDiscovery,
     /// Address to bind the listeners to.
     pub listener_address: IpAddr,
@@ -48,9 +47,9 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// The folder that everything is mounted at in a pod.
+    /// The mount path of configuration and certificates in a pod.
     pub const KUBERNETES_FOLDER: &'static str = "/etc/dunlin";
-    /// The folder of the volume in a pod.
+    /// The mount path of the data volume in a pod.
     pub const KUBERNETES_DATA_FOLDER: &'static str = "/var/lib/dunlin";
 
     /// The placement of every broker of a cluster in Kubernetes.
@@ -105,8 +104,7 @@ pub struct Configuration {
 /// Renders the configuration file of a cluster's brokers.
 ///
 /// # Errors
-/// `InvalidConfiguration` when `brokerConfig` holds what it may not, or the
-/// broker would refuse the whole.
+/// `InvalidConfiguration` if `brokerConfig` has a forbidden key, or the result is invalid.
 pub fn render(cluster: &ValidatedCluster, placement: &Placement) -> Result<Configuration, Problem> {
     let mut raw = with_overlay(cluster, placement)?;
     super::enrolment::configure(&mut raw, cluster, placement);
@@ -121,11 +119,11 @@ pub(crate) fn effective(cluster: &ValidatedCluster) -> Option<Config> {
     Config::try_from(with_overlay(cluster, &Placement::kubernetes(cluster)).ok()?).ok()
 }
 
-/// The settings with `brokerConfig` over them, and the hold of the feature level over that.
+/// The settings, overridden first by `brokerConfig` and then by the feature level hold.
 fn with_overlay(cluster: &ValidatedCluster, placement: &Placement) -> Result<RawConfig, Problem> {
     let mut raw = merged(raw(cluster, placement), &cluster.broker_config)?;
     if let Some(table) = raw.cluster.as_mut().filter(|_| cluster.rollout.holds_level) {
-        // A cap never lowers the level. So the lowest cap holds any level, also an unknown one.
+        // A cap never lowers the level, so the lowest cap freezes any level, even an unknown one.
         table.feature_level_max = Some(1);
     }
     Ok(raw)
@@ -215,7 +213,7 @@ fn raw_listener(listener: &latest::Listener, placement: &Placement) -> RawListen
         certificate_username: Default::default(),
         certificate_identity: None,
         tls_record_bytes_max: listener.tls_record_bytes_max,
-        // Older brokers don't know the key, so its default is left out.
+        // Older brokers reject the key, so it is omitted at its default.
         tls_session_tickets: listener.tls_session_tickets.filter(|is_on| !is_on),
         tls: None,
         policy: None,

@@ -1,4 +1,4 @@
-//! `spec.console`: the brokers' `[console]`, and its port. Pure.
+//! Renders `spec.console` as the `[console]` table and a port. Pure.
 
 use broker_config as config;
 use operator_api::cluster::{ConsoleProtocol, ConsoleRoles};
@@ -12,14 +12,14 @@ use crate::rollout::{History, is_at_least};
 
 /// The name of its port and its Service.
 pub(super) const CONSOLE: &str = "console";
-/// The port on Kubernetes, unless the spec names one.
+/// The default port on Kubernetes.
 const PORT: i32 = 8445;
-/// The feature level at which brokers know `[console]`.
+/// The feature level required for `[console]`.
 const LEVEL: u32 = 6;
-/// The feature level at which brokers know `console.oidc.users`.
+/// The feature level required for `console.oidc.users`.
 const USERS_LEVEL: u32 = 9;
 
-/// Whether a broker program of this version reads `[console]`. An older one would not start.
+/// Whether this broker version supports `[console]`. An older one would not start.
 #[must_use]
 pub fn has_console(version: &str) -> bool {
     is_at_least(version, "0.2.0")
@@ -39,7 +39,7 @@ impl ValidatedCluster {
         Some(Listener::new(CONSOLE, spec.port.unwrap_or(PORT), spec.service.clone()))
     }
 
-    /// The ports of a pod that are open to everybody.
+    /// The pod ports that accept connections from anywhere.
     pub(super) fn open_ports(&self) -> Vec<Listener> {
         self.public_ports().into_iter().chain(self.console_port()).collect()
     }
@@ -61,7 +61,7 @@ impl ValidatedCluster {
         let problem = self.too_old(history, USERS_LEVEL, &["spec.console.oidc.users"])?;
         let oidc = &mut self.console.as_mut()?.oidc;
         oidc.as_mut()?.users = None;
-        // Brokers refuse a provider that gives nobody a role.
+        // Brokers reject an OIDC provider that grants no roles.
         oidc.take_if(|oidc| oidc.roles == ConsoleRoles::default());
         Some(problem)
     }
@@ -98,7 +98,7 @@ pub(super) fn table(cluster: &ValidatedCluster, placement: &Placement) -> config
     }
 }
 
-/// Notes the entries of Secrets that the brokers read for logins.
+/// Registers the Secret entries that brokers read for console logins.
 pub(super) fn note_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
     if let Some(spec) = cluster.console.as_ref().and_then(|console| console.oidc.as_ref()) {
         oidc(spec, files);
@@ -178,7 +178,7 @@ mod tests {
             ("console: {port: 8883}", "console.listen and listener"),
             ("console: {port: 8444}, enrolment: {}", "console.listen"),
             ("console: {externalURL: 'https://a/?b'}", "spec.console: "),
-            (&format!("console: {{{oidc}}}"), "name the groups"),
+            (&format!("console: {{{oidc}}}"), "list groups for"),
             ("brokerConfig: {console: {tls: true}}", "spec.console"),
         ] {
             let spec = format!("{{version: 0.2.0, {spec}}}");

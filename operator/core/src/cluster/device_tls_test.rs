@@ -1,4 +1,4 @@
-//! A listener's TLS settings, and user names from a Subject Alternative Name.
+//! Tests of listener TLS settings, and of usernames from a Subject Alternative Name.
 
 use broker_config::{CertificateField, CertificateIdentity, SourceKind};
 

@@ -1,4 +1,4 @@
-//! `spec.enrolment`: the brokers' `[enrolment]`, its source of identity, and its port. Pure.
+//! Renders `spec.enrolment` as the `[enrolment]` table, an identity provider and a port. Pure.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,13 +15,13 @@ use crate::policy::check_outside_group;
 use crate::rollout::History;
 use crate::user::SecretData;
 
-/// The name of its port, its Service and its source of identity.
+/// The name of the enrolment port, Service and identity provider.
 pub const ENROLMENT: &str = "enrolment";
-/// The feature level at which brokers know `[enrolment]`.
+/// The feature level required for `[enrolment]`.
 const ENROLMENT_LEVEL: u32 = 5;
 
 impl ClusterNames {
-    /// The Secret with the enrolment CA that the operator makes.
+    /// The Secret with the operator-managed enrolment CA.
     #[must_use]
     pub fn enrolment_ca_secret(&self) -> String {
         format!("{}-ca", self.listener_service(ENROLMENT))
@@ -29,7 +29,7 @@ impl ClusterNames {
 }
 
 impl ValidatedCluster {
-    /// The ports that devices reach: the listeners, and that of enrolment in the form of one.
+    /// The device-facing ports: the listeners, and the enrolment port as a listener.
     #[must_use]
     pub fn public_ports(&self) -> Vec<Listener> {
         let enrolment = self
@@ -39,7 +39,7 @@ impl ValidatedCluster {
         self.listeners.iter().cloned().chain(enrolment).collect()
     }
 
-    /// The Secret of the enrolment CA, if the operator has to make and renew it.
+    /// The Secret of the enrolment CA, if the operator manages it.
     #[must_use]
     pub fn own_enrolment_ca(&self) -> Option<String> {
         let spec = self.enrolment.as_ref()?;
@@ -55,7 +55,7 @@ impl ValidatedCluster {
     }
 }
 
-/// Finds what would keep enrolled devices out. The broker's own checks cover the rest.
+/// Finds settings that would lock out enrolled devices. The broker validates the rest.
 pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
     let Some(spec) = &cluster.enrolment else { return Vec::new() };
     let mut advice: Vec<String> = Vec::new();
@@ -64,13 +64,13 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
         .iter()
         .any(|listener| listener.authentication_methods().contains(&AuthenticationMethod::X509))
     {
-        advice.push("no listener takes certificates: allow x509 on a TLS listener".into());
+        advice.push("no listener accepts client certificates: allow x509 on a TLS listener".into());
     }
     if cluster.listeners.iter().any(|listener| listener.name == ENROLMENT) {
         advice.push(format!("its Service needs the name {ENROLMENT:?}: rename that listener"));
     }
     if cluster.authentication.iter().any(|source| source.name == ENROLMENT) {
-        advice.push(format!("it is the source {ENROLMENT:?}: rename that one in authentication"));
+        advice.push(format!("its identity provider needs the name {ENROLMENT:?}: rename that entry in authentication"));
     }
     let reserved = spec.groups.iter().filter(|group| group.starts_with('$'));
     advice
@@ -81,7 +81,7 @@ pub(super) fn check(cluster: &ValidatedCluster) -> Vec<Problem> {
     advice.into_iter().map(problem).collect()
 }
 
-/// Adds `[enrolment]` and its source of identity to the brokers' configuration.
+/// Adds `[enrolment]` and its identity provider to the broker configuration.
 pub(super) fn configure(
     raw: &mut config::RawConfig,
     cluster: &ValidatedCluster,
@@ -122,7 +122,7 @@ pub(super) fn configure(
     });
 }
 
-/// Notes the entries of Secrets that the brokers read for enrolment.
+/// Registers the Secret entries that brokers read for enrolment.
 pub(super) fn note_files(cluster: &ValidatedCluster, files: &mut SecretFiles) {
     if let Some(spec) = &cluster.enrolment {
         paths(cluster, spec, files);
@@ -155,8 +155,8 @@ fn paths(cluster: &ValidatedCluster, spec: &Enrolment, files: &mut SecretFiles) 
     }
 }
 
-/// The CAs whose certificates log in: the first of `tls.crt`, and those under `key`. The rest of
-/// `tls.crt` are its issuers, which also vouch for others. The error is what the Secret needs.
+/// The CAs trusted for login: the first in `tls.crt`, and those under `key`. The rest of `tls.crt`
+/// are its issuers, which sign other certificates too. The error describes the missing content.
 pub(super) fn trusted_cas(data: &SecretData, key: &str) -> Result<Vec<u8>, String> {
     const END: &str = "-----END CERTIFICATE-----";
     let text = |key: &str| String::from_utf8_lossy(data.get(key).map_or(&[][..], Vec::as_slice));

@@ -1,4 +1,4 @@
-//! What the conditions of a cluster say, from what was found. Pure.
+//! Derives a cluster's status conditions from the observed state. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,26 +10,25 @@ use crate::condition::{Finding, Verdict};
 use crate::membership::{Step, majority};
 use crate::rollout::{NextStep, Observed};
 
-/// The reason while a broker that serves as far as is known gives no answer.
+/// Condition reason: a broker last seen serving is unreachable.
 pub(super) const BROKER_SILENT: &str = "BrokerSilent";
-/// The reason of `Ready` while the platform knows why a broker doesn't start.
+/// `Ready` reason: the platform reports why a broker cannot start.
 pub(crate) const BROKER_CANNOT_START: &str = "BrokerCannotStart";
 
 fn serves(answer: &BrokerStatus) -> bool {
     answer.state == BrokerState::Serving && answer.ready
 }
 
-/// What was found, with what the findings ask for more than once.
+/// The status input, with derived values that several conditions share.
 pub(super) struct Found<'a> {
     input: &'a StatusInput<'a>,
     /// Brokers that serve clients.
     serving: Vec<&'a BrokerStatus>,
-    /// The leader's answer.
+    /// The leader's status.
     leader: Option<&'a BrokerStatus>,
 }
 
 impl<'a> Found<'a> {
-    /// What there is to say is gathered once.
     pub(super) fn of(input: &'a StatusInput<'a>) -> Self {
         let answers = || input.brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
         Self {
@@ -41,12 +40,12 @@ impl<'a> Found<'a> {
         }
     }
 
-    /// The brokers' answers, of those that give one.
+    /// The statuses of the reachable brokers.
     pub(super) fn answers(&self) -> impl Iterator<Item = &'a BrokerStatus> + use<'a> {
         self.input.brokers.iter().filter_map(|broker| broker.status.as_ref().ok())
     }
 
-    /// The version of all brokers, when all answer and run the same.
+    /// The brokers' version, if all are reachable and run the same one.
     pub(super) fn common_version(&self) -> Option<String> {
         let mut versions = self.answers().map(|answer| &answer.version);
         let first = versions.next()?;
@@ -55,13 +54,14 @@ impl<'a> Found<'a> {
         is_common.then(|| first.clone())
     }
 
-    /// The highest feature level that all brokers support, when all answer.
+    /// The highest feature level that all brokers support, if all are reachable.
     pub(super) fn supported_level(&self) -> Option<u32> {
         let level = |broker: &Observed| Some(broker.status.as_ref().ok()?.feature_level);
         self.input.brokers.iter().map(level).min()?
     }
 
-    /// How many brokers serve and are known to the platform as ready: only to those does a Service lead clients.
+    /// The number of serving brokers that the platform also reports ready. A Service routes only to
+    /// these.
     pub(super) fn ready_count(&self) -> usize {
         let is_ready = |broker: &&Observed| {
             broker.is_ready_for_platform() && broker.status.as_ref().is_ok_and(serves)
@@ -69,7 +69,7 @@ impl<'a> Found<'a> {
         self.input.brokers.iter().filter(is_ready).count()
     }
 
-    /// Whether every broker runs what it shall.
+    /// Whether every broker runs the desired version and template.
     pub(super) fn all_current(&self) -> bool {
         let wanted = self.input.wanted;
         self.input.brokers.iter().all(|broker| {
@@ -106,7 +106,7 @@ impl<'a> Found<'a> {
         findings
     }
 
-    /// Ready: every broker serves, and nothing is wrong or under way.
+    /// `Ready`: every broker is serving, with no failure and no change in progress.
     fn ready(&self, others: &[Finding], upgrading: &Finding) -> Finding {
         let wanted = usize::from(self.input.cluster.replicas);
         let because = |finding: &Finding| {
@@ -116,7 +116,7 @@ impl<'a> Found<'a> {
             return cause;
         }
         let mut failing = others.iter().filter(|finding| finding.verdict != true.into());
-        // That a broker gives no answer is said as that it doesn't serve, unless it isn't wanted.
+        // An unreachable broker is reported as not serving, unless it is being removed.
         if let Some(failing) = failing.clone().find(|finding| finding.reason != BROKER_SILENT) {
             return because(failing);
         }
@@ -125,21 +125,21 @@ impl<'a> Found<'a> {
             return Finding::new("Ready", false, reason, message);
         }
         if self.ready_count() < wanted {
-            let message = format!("{} of {wanted} brokers serve", self.ready_count());
+            let message = format!("{} of {wanted} brokers are serving", self.ready_count());
             return Finding::new("Ready", false, "BrokersNotServing", message);
         }
         if let Some(failing) = failing.next() {
             return because(failing);
         }
         if self.input.wanted.template.is_empty() && !self.all_current() {
-            let message = "the StatefulSet is being brought up to date";
+            let message = "the StatefulSet is being updated";
             return Finding::new("Ready", false, "BrokerNotSettled", message);
         }
-        Finding::new("Ready", true, "Serving", format!("all {wanted} brokers serve"))
+        Finding::new("Ready", true, "Serving", format!("all {wanted} brokers are serving"))
     }
 
-    /// The platform's word on brokers that don't start. It comes before its effects, but after the
-    /// findings that know a cause themselves.
+    /// Start failures that the platform reports. They take precedence over their effects, but not
+    /// over conditions with a more specific cause.
     fn cannot_start(&self) -> Option<Finding> {
         let input = self.input;
         let is_explained = matches!(input.rollout, NextStep::Halt { .. })
@@ -150,26 +150,26 @@ impl<'a> Found<'a> {
         }
         let (serving, wanted) = (self.ready_count(), input.cluster.replicas);
         let troubles = self.troubles().collect::<Vec<_>>().join("; ");
-        let message = format!("{serving} of {wanted} brokers serve: {troubles}");
+        let message = format!("{serving} of {wanted} brokers are serving: {troubles}");
         Some(Finding::new("Ready", false, BROKER_CANNOT_START, message))
     }
 
-    /// Available: clients can connect somewhere.
+    /// `Available`: at least one broker accepts clients.
     fn available(&self) -> Finding {
         if self.serving.is_empty() {
             let troubles: Vec<String> = self.troubles().collect();
             let message = if troubles.is_empty() {
-                "no broker serves yet".to_owned()
+                "no broker is serving yet".to_owned()
             } else {
-                format!("no broker serves: {}", troubles.join("; "))
+                format!("no broker is serving: {}", troubles.join("; "))
             };
             return Finding::new("Available", false, "NoBrokerServes", message);
         }
-        let message = format!("{} brokers take clients", self.serving.len());
+        let message = format!("{} brokers accept clients", self.serving.len());
         Finding::new("Available", true, "BrokersServe", message)
     }
 
-    /// What keeps brokers from starting, in words.
+    /// The start failure of each affected broker.
     fn troubles(&self) -> impl Iterator<Item = String> + use<'a> {
         self.input.brokers.iter().filter_map(|broker| {
             let failure = broker.instance.as_ref().and_then(|instance| instance.failure.as_ref());
@@ -179,7 +179,7 @@ impl<'a> Found<'a> {
 
     fn quorum_healthy(&self) -> Finding {
         let Some(leader) = self.leader else {
-            return Finding::new("QuorumHealthy", false, "NoLeader", "no broker leads");
+            return Finding::new("QuorumHealthy", false, "NoLeader", "there is no Raft leader");
         };
         let voters: Vec<_> = leader.raft.members.iter().filter(|member| member.voter).collect();
         let missing: Vec<&str> = voters
@@ -189,14 +189,16 @@ impl<'a> Found<'a> {
             .collect();
         let alive = voters.len() - missing.len();
         if alive < majority(voters.len()) {
-            let message = format!("{alive} of {} voters answer", voters.len());
+            let message = format!("{alive} of {} voters are reachable", voters.len());
             return Finding::new("QuorumHealthy", false, "QuorumLost", message);
         }
         if missing.is_empty() {
-            let message = format!("{} leads, all {alive} voters answer", leader.name);
+            let message =
+                format!("{} is the leader, all {alive} voters are reachable", leader.name);
             return Finding::new("QuorumHealthy", true, "AllVotersAnswer", message);
         }
-        let message = format!("{} leads, no answer from {}", leader.name, missing.join(", "));
+        let message =
+            format!("{} is the leader, no response from {}", leader.name, missing.join(", "));
         Finding::new("QuorumHealthy", true, "MajorityAnswers", message)
     }
 
@@ -205,7 +207,7 @@ impl<'a> Found<'a> {
             Step::Aligned => (true, "Aligned", self.aligned()),
             Step::Wait { reason, message } => (false, reason.as_str(), message.clone()),
             Step::Refuse { reason, message } => (false, reason.as_str(), message.clone()),
-            step => (false, step.as_str(), format!("{} is under way", step.as_str())),
+            step => (false, step.as_str(), format!("{} is in progress", step.as_str())),
         };
         Finding::new("MembersAligned", verdict, reason, message)
     }
@@ -213,9 +215,12 @@ impl<'a> Found<'a> {
     fn aligned(&self) -> String {
         let cluster = self.input.cluster;
         if cluster.voters == cluster.replicas {
-            return "every broker has its vote".to_owned();
+            return "every broker is a voter".to_owned();
         }
-        format!("{} of {} brokers vote, the others follow", cluster.voters, cluster.replicas)
+        format!(
+            "{} of {} brokers are voters, the others are learners",
+            cluster.voters, cluster.replicas
+        )
     }
 
     fn policy_in_sync(&self) -> Finding {
@@ -234,7 +239,7 @@ impl<'a> Found<'a> {
             .map(|answer| answer.name.as_str())
             .collect();
         if self.serving.is_empty() {
-            return Finding::new(type_, false, "NoBrokerServes", "no broker serves yet");
+            return Finding::new(type_, false, "NoBrokerServes", "no broker is serving yet");
         }
         let short = short_revision(wanted);
         let silent = |broker: &&Observed| broker.status.is_err() && broker.is_ready_for_platform();
@@ -243,7 +248,7 @@ impl<'a> Found<'a> {
         if behind.is_empty() && !silent.is_empty() {
             let names = silent.join(", ");
             let message =
-                format!("whether {short} is enforced is not known: no answer from {names}");
+                format!("cannot confirm that {short} is enforced: no response from {names}");
             return Finding::new(type_, false, BROKER_SILENT, message);
         }
         if behind.is_empty() {
@@ -254,7 +259,7 @@ impl<'a> Found<'a> {
         Finding::new(type_, false, "Propagating", message)
     }
 
-    /// A restarted operator has not compiled the policy yet: what was said before stays.
+    /// Keeps the previous condition until a restarted operator has compiled the policy.
     fn policy_as_before(&self, type_: &'static str) -> Finding {
         let before = self.input.before.conditions.iter().find(|before| before.type_ == type_);
         match before {
@@ -288,7 +293,7 @@ impl<'a> Found<'a> {
         });
         match ends.min() {
             Some((end, broker)) if end <= now => {
-                let message = format!("the certificate that {broker} serves has ended");
+                let message = format!("the server certificate of {broker} has expired");
                 Finding::new(type_, false, "Expired", message)
             }
             _ => Finding::new(type_, true, "Valid", "all certificates are valid"),
@@ -319,7 +324,7 @@ impl<'a> Found<'a> {
         }
     }
 
-    /// The message while no broker has to be replaced. Only an answer shows that a broker runs.
+    /// The message when no broker is outdated. Only a reachable broker counts as running.
     fn up_to_date(&self) -> String {
         let version = &self.input.wanted.version;
         let all = self.input.brokers.len().max(usize::from(self.input.cluster.replicas));
@@ -327,10 +332,10 @@ impl<'a> Found<'a> {
         if answering == all {
             return format!("every broker runs {version}");
         }
-        format!("no broker has to be replaced for {version}; {answering} of {all} answer")
+        format!("no broker has to be replaced for {version}; {answering} of {all} are reachable")
     }
 
-    /// A warning that leaves `Ready` alone; `None` for a cluster without sources of identity.
+    /// A warning that does not affect `Ready`; `None` without identity providers.
     fn sources_answer(&self) -> Option<Finding> {
         self.input.cluster.authentication.first()?;
         let mut failing = BTreeMap::new();
@@ -340,19 +345,20 @@ impl<'a> Found<'a> {
             }
         }
         if failing.is_empty() {
-            let message = "no broker reports a failure; a source is first asked at a login";
+            let message =
+                "no broker reports a failure; an identity provider is first contacted at a login";
             return Some(Finding::new(SOURCES_ANSWER, true, "NoFailure", message));
         }
         let messages = failing.iter().map(|(source, (cause, brokers))| {
-            // A cause may quote the source's server.
+            // The cause may quote the provider's server.
             let cause = cause.replace(char::is_control, " ");
-            format!("source {source:?} failed on {}: {cause:.300}", brokers.join(", "))
+            format!("identity provider {source:?} failed on {}: {cause:.300}", brokers.join(", "))
         });
         let message = messages.collect::<Vec<_>>().join("; ");
         Some(Finding::new(SOURCES_ANSWER, false, "SourceFailed", message))
     }
 
-    /// A warning that leaves `Ready` alone; `None` until a link has been unstable.
+    /// A warning that does not affect `Ready`; `None` until a peer link has been unstable.
     fn links_stable(&self) -> Option<Finding> {
         const TYPE: &str = "LinksStable";
         let links = Vec::from_iter(self.answers().flat_map(|answer| {
@@ -362,14 +368,16 @@ impl<'a> Found<'a> {
             self.input.before.conditions.iter().find(|condition| condition.type_ == TYPE)?;
             return Some(Finding::new(TYPE, true, "NoneCloses", ""));
         }
-        let message =
-            format!("links keep closing, so messages may not cross: {}", links.join(", "));
+        let message = format!(
+            "peer links keep closing, so messages may not reach other brokers: {}",
+            links.join(", ")
+        );
         Some(Finding::new(TYPE, false, "KeepsClosing", message))
     }
 
     fn paused(&self) -> Finding {
         if self.input.cluster.rollout.paused {
-            let message = "rollout.paused is true: nothing disruptive is done";
+            let message = "rollout.paused is true: disruptive actions are suspended";
             Finding::new("Paused", true, "PausedBySpec", message)
         } else {
             Finding::new("Paused", false, "NotPaused", "")

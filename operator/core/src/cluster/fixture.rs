@@ -1,4 +1,4 @@
-//! Clusters for tests: from YAML through the real validation.
+//! Test fixtures: validated clusters from YAML.
 
 use operator_api::latest::MqttCluster;
 
@@ -13,7 +13,7 @@ pub(crate) fn cluster(spec: &str) -> MqttCluster {
     cluster
 }
 
-/// What the operator knows beside the spec.
+/// Default validation inputs.
 pub(crate) fn facts() -> ClusterFacts {
     ClusterFacts {
         cluster_id: "01KABCDEF".into(),

@@ -1,4 +1,4 @@
-//! Fields of a spec that wait for newer brokers, because older ones would refuse to start. Pure.
+//! Defers spec fields until all brokers support them. Older brokers would refuse to start. Pure.
 
 use super::{Problem, ProblemReason, ValidatedCluster, configuration};
 use crate::policy::OWNED_RECORDS_LEVEL;
@@ -8,10 +8,10 @@ use crate::rollout::History;
 pub(crate) const REMOVE_CAP: &str =
     "remove brokerConfig.cluster.feature_level_max or rollout.holdFeatureLevel";
 
-/// Brokers take messages by HTTP from this feature level on.
+/// The feature level required for HTTP listeners.
 const HTTP_LEVEL: u32 = 8;
 
-/// Brokers know a listener's TLS settings and `certificates.identity` from this feature level on.
+/// The feature level required for listener TLS settings and `certificates.identity`.
 const DEVICE_TLS_LEVEL: u32 = 9;
 
 impl ValidatedCluster {
@@ -20,14 +20,14 @@ impl ValidatedCluster {
         configuration::effective(self)?.cluster?.feature_level_max.map(u32::from)
     }
 
-    /// The feature level that the cluster stays at and what to do, if it is below `needed`.
+    /// The cluster's feature level and advice on raising it, if it stays below `needed`.
     pub(super) fn level_below(
         &self,
         history: &History,
         needed: u32,
     ) -> Option<(u32, &'static str)> {
         let is_low = |level: &u32| *level < needed;
-        // A hold says nothing about the level before a broker has reported it.
+        // A held level is unknown until a broker has reported it.
         let cap = self.level_cap().filter(|_| !self.rollout.holds_level || history.level() > 0);
         // A cap doesn't lower a level that the cluster has reached.
         match cap.map(|cap| cap.max(history.level())).filter(is_low) {
@@ -50,8 +50,9 @@ impl ValidatedCluster {
         level_4.or(enrolment).or(certificates).or(checks).or(console).or(http).or(device_tls)
     }
 
-    /// An identity provider waits as a whole: without `identity` it would admit more certificates,
-    /// under other names. So do later providers with its CA, which would get its clients.
+    /// Defers the whole identity provider: without `identity` it would accept more certificates,
+    /// under other names. Later providers with its CA would get its clients, so they are deferred
+    /// too.
     fn hold_back_device_tls(&mut self, history: &History) -> Option<Problem> {
         let listeners = || self.listeners.iter();
         let mut providers = self.authentication.iter().filter_map(|it| it.certificates.as_ref());
@@ -82,7 +83,7 @@ impl ValidatedCluster {
         let problem = self.too_old(history, HTTP_LEVEL, &["a listener with http or https"])?;
         let mut rest = self.clone();
         rest.listeners.retain(|listener| !listener.protocol.is_http());
-        // A source that names no listener is asked by all, so it goes with its last one.
+        // An empty list means all listeners, so a provider is removed with its last listener.
         rest.authentication.retain_mut(|source| {
             let is_for_all = source.listeners.is_empty();
             source.listeners.retain(|name| rest.listeners.iter().any(|kept| kept.name == *name));
@@ -115,8 +116,8 @@ impl ValidatedCluster {
     pub(super) fn too_old(&self, history: &History, needed: u32, used: &[&str]) -> Option<Problem> {
         let (level, advice) = self.level_below(history, needed)?;
         let message = format!(
-            "the brokers have feature level {level}, and need {needed} for {}: \
-             {advice}. The rest of the spec is in force",
+            "the brokers have feature level {level}, and need {needed} for {}: {advice}. The rest \
+             of the spec is applied",
             used.join(" and ")
         );
         Some(Problem::new(ProblemReason::BrokersTooOld, message))

@@ -1,5 +1,5 @@
-//! What Kubernetes does to a cluster behind the planners' back: volumes that go or never come, and
-//! pods that it refuses. Each keeps the cluster from being `Ready`. Pure.
+//! Detects deleted or unbindable PVCs, and pods that the StatefulSet cannot create. Each keeps the
+//! cluster from being `Ready`. Pure.
 
 use k8s_openapi::api::core::v1::Event;
 
@@ -7,16 +7,16 @@ use super::ValidatedCluster;
 use super::volumes::{Claim, Known};
 use crate::condition::Finding;
 
-/// The reason while the claim of a broker's volume is being deleted.
+/// Condition reason: a broker's PVC is being deleted.
 pub const VOLUME_DELETED: &str = "VolumeDeleted";
-/// The reason while a claim without a volume has another storage class than the spec.
+/// Condition reason: an unbound PVC's storage class differs from the spec.
 pub const STORAGE_CLASS_DIFFERS: &str = "StorageClassDiffers";
-/// The reason while the StatefulSet can't create a pod.
+/// Condition reason: the StatefulSet cannot create a pod.
 pub const POD_NOT_CREATED: &str = "PodNotCreated";
-/// The type of an Event that tells of a failure.
+/// The Event type for failures.
 const WARNING: &str = "Warning";
 
-/// `Ready`, if something is wrong with the claims of the brokers that run or should run.
+/// The `Ready` condition, if a current or desired broker has a faulty PVC.
 #[must_use]
 pub fn of_volumes(
     cluster: &ValidatedCluster,
@@ -35,8 +35,8 @@ fn being_deleted(cluster: &ValidatedCluster, claims: &[&Claim]) -> Option<Findin
     let then = match cluster.replicas {
         1 => "Then delete the MqttCluster, and restore the backup into a new one".to_owned(),
         _ => format!(
-            "Then replace one pod at a time, each when all brokers serve again, so that it copies \
-             the data from the others: kubectl -n {namespace} delete pod {first}"
+            "Then replace one pod at a time, each once all brokers are serving again, so that it \
+             copies the data from the others: kubectl -n {namespace} delete pod {first}"
         ),
     };
     let message = format!(
@@ -48,10 +48,10 @@ fn being_deleted(cluster: &ValidatedCluster, claims: &[&Claim]) -> Option<Findin
     Some(Finding::new("Ready", false, VOLUME_DELETED, message))
 }
 
-/// A claim that has a volume works, whatever its class.
+/// A bound PVC works regardless of its storage class.
 fn has_other_class(cluster: &ValidatedCluster, known: &Known<'_>, claim: &Claim) -> bool {
     let wanted = &cluster.storage.class_name;
-    // Kubernetes fills the default class in. A claim is suspect then if it is a leftover that fails.
+    // Kubernetes fills in the default class, so only a failing leftover PVC is suspect then.
     let is_left = known.set_created.is_some_and(|created| claim.created < created);
     let fails = known.broker(claim).and_then(|it| it.instance.as_ref()?.failure.as_ref()).is_some();
     !claim.is_bound && claim.class_name != *wanted && (wanted.is_some() || is_left && fails)
@@ -74,8 +74,8 @@ fn of_other_class(
     Some(Finding::new("Ready", false, STORAGE_CLASS_DIFFERS, message))
 }
 
-/// `Ready`, if the StatefulSet's last word on one of the `missing` pods is a failure. `events` are
-/// those of the StatefulSet. Its status does not tell.
+/// The `Ready` condition, if the StatefulSet's latest Event about a `missing` pod is a failure.
+/// Only its `events` report this, not its status.
 #[must_use]
 pub fn of_missing_pods(missing: &[&str], events: &[Event]) -> Option<Finding> {
     let is_failure = |event: &Event| event.type_.as_deref() == Some(WARNING);

@@ -1,4 +1,4 @@
-//! Listeners that take messages by HTTP.
+//! Tests of HTTP listeners.
 
 use operator_api::cluster::AuthenticationMethod::Password;
 

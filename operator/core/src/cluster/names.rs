@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-/// The label value and field manager by which the operator knows its own objects.
+/// The label value and field manager that identify the operator's objects.
 pub const MANAGER: &str = "mqtt-operator";
-/// The label that says who manages an object.
+/// The label for an object's manager.
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
-/// The label that names the cluster an object belongs to.
+/// The label for an object's cluster.
 pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
-/// The label that names what an object is part of.
+/// The label for an object's application.
 pub const NAME_LABEL: &str = "app.kubernetes.io/name";
 /// The value of [`NAME_LABEL`] on a broker's pod.
 pub const BROKER_APP: &str = "mqtt-broker";
@@ -16,13 +16,13 @@ pub const BROKER_APP: &str = "mqtt-broker";
 pub const WATCH_LABEL: &str = "mqtt.dunlin.io/watch";
 /// The annotation of a pod template that changes when the brokers must be restarted.
 pub const CONFIG_DIGEST_ANNOTATION: &str = "mqtt.dunlin.io/config-digest";
-/// The annotation of a pod that says which version it runs.
+/// The pod annotation with the broker version.
 pub const VERSION_ANNOTATION: &str = "mqtt.dunlin.io/version";
 /// The port of the links between brokers.
 pub const PEER_PORT: u16 = 7883;
 /// The port of the admin API.
 pub const ADMIN_PORT: u16 = 8443;
-/// The most brokers that a cluster has.
+/// The maximum number of brokers in a cluster.
 pub const REPLICAS_MAX: u16 = 15;
 
 /// Names of a cluster's objects and brokers.
@@ -37,7 +37,7 @@ impl ClusterNames {
         Self { name: name.into() }
     }
 
-    /// The StatefulSet, one for the cluster's life.
+    /// The StatefulSet, whose name never changes.
     #[must_use]
     pub fn stateful_set(&self) -> String {
         self.name.clone()
@@ -57,13 +57,13 @@ impl ClusterNames {
         (ordinal.to_string() == digits).then_some(ordinal)
     }
 
-    /// The headless Service by which brokers find each other.
+    /// The headless Service for peer discovery.
     #[must_use]
     pub fn headless_service(&self) -> String {
         format!("{}-brokers", self.name)
     }
 
-    /// The Role, and its RoleBinding, by which brokers may read where the others are.
+    /// The Role and RoleBinding for peer discovery.
     #[must_use]
     pub fn peer_discovery_role(&self) -> String {
         format!("{}-peer-discovery", self.name)
@@ -81,13 +81,13 @@ impl ClusterNames {
         format!("{}-config", self.name)
     }
 
-    /// The Secret with the authority's keys.
+    /// The Secret with the CA keys.
     #[must_use]
     pub fn ca_secret(&self) -> String {
         format!("{}-ca", self.name)
     }
 
-    /// The Secret with what is in force of an authority from outside.
+    /// The Secret with the active state of an external CA.
     #[must_use]
     pub fn ca_in_force_secret(&self) -> String {
         format!("{}-ca-in-force", self.name)
@@ -99,13 +99,13 @@ impl ClusterNames {
         format!("{}-ca-bundle", self.name)
     }
 
-    /// The Secret with the certificate that brokers show to clients.
+    /// The Secret with the server certificate.
     #[must_use]
     pub fn server_secret(&self) -> String {
         format!("{}-server", self.name)
     }
 
-    /// The Secret with the certificate of one broker towards the others.
+    /// The Secret with one broker's peer certificate.
     #[must_use]
     pub fn peer_secret(&self, ordinal: u16) -> String {
         format!("{}-peer-{ordinal}", self.name)
@@ -129,7 +129,7 @@ impl ClusterNames {
         format!("{}-integration-copies", self.name)
     }
 
-    /// The claim of a broker's volume.
+    /// A broker's PersistentVolumeClaim.
     #[must_use]
     pub fn volume_claim(&self, ordinal: u16) -> String {
         format!("data-{}", self.broker(ordinal))

@@ -1,11 +1,11 @@
-//! What `brokerConfig` puts over the configuration that follows from the other fields. Pure.
+//! Validates `spec.brokerConfig` and merges it into the generated broker configuration. Pure.
 
 use broker_config::{ConfigError, KeyPath, RawConfig, Retained, Sessions, keys_of};
 use serde_json::{Map, Value};
 
 use super::{Problem, ProblemReason};
 
-/// Tables and keys of the file that `brokerConfig` may hold as they are.
+/// Tables and keys that `brokerConfig` may set without restriction.
 const OPEN_KEYS: [&str; 10] = [
     "workers",
     "mqtt",
@@ -19,7 +19,7 @@ const OPEN_KEYS: [&str; 10] = [
     "durability_rules",
 ];
 
-/// Tables of which it may hold some keys, with those keys. The spec or the operator decides the others.
+/// Restricted tables with their allowed keys. The spec or the operator sets the other keys.
 fn partly_open() -> [(&'static str, Vec<String>); 3] {
     let without_field = |table: &'static str, mut keys: Vec<String>| {
         keys.retain(|key| field(&format!("{table}.{key}")).is_none());
@@ -32,7 +32,7 @@ fn partly_open() -> [(&'static str, Vec<String>); 3] {
     ]
 }
 
-/// Keys that a field of the spec stands for.
+/// Configuration keys that have their own spec field.
 const FIELDS: &[(&str, &str)] = &[
     ("authentication", "spec.authentication"),
     ("console", "spec.console"),
@@ -56,7 +56,7 @@ fn field(key: &str) -> Option<&'static str> {
     FIELDS.iter().find(|(own, _)| *own == key).map(|(_, field)| *field)
 }
 
-/// The broker's complaint, after the field of the spec that its key comes from.
+/// The broker's validation error, prefixed with the corresponding spec field.
 pub(super) fn refused(error: ConfigError) -> Problem {
     let path = error.path().unwrap_or_default();
     match FIELDS.iter().find(|(key, _)| path.steps().starts_with(KeyPath::from(*key).steps())) {
@@ -65,11 +65,10 @@ pub(super) fn refused(error: ConfigError) -> Problem {
     }
 }
 
-/// Puts what `brokerConfig` says over `raw`.
+/// Merges `brokerConfig` into `raw`.
 ///
 /// # Errors
-/// [`ProblemReason::InvalidConfiguration`] when it holds a key that it may not, or one that the
-/// broker doesn't know.
+/// [`ProblemReason::InvalidConfiguration`] for a forbidden or unknown key.
 pub(super) fn merged(raw: RawConfig, overlay: &Map<String, Value>) -> Result<RawConfig, Problem> {
     if overlay.is_empty() {
         return Ok(raw);
@@ -87,7 +86,7 @@ pub(super) fn merged(raw: RawConfig, overlay: &Map<String, Value>) -> Result<Raw
     serde_json::from_value(value).map_err(|error| invalid(format!("brokerConfig: {error}")))
 }
 
-/// Whether this key of the file is open.
+/// Checks that `brokerConfig` may set this key.
 fn check(key: &str, value: &Value) -> Result<(), Problem> {
     if OPEN_KEYS.contains(&key) {
         return Ok(());
@@ -100,7 +99,7 @@ fn check(key: &str, value: &Value) -> Result<(), Problem> {
     };
     let Value::Object(table) = value else {
         return Err(invalid(format!(
-            "brokerConfig.{key} is no table: write the keys below it, which are {}",
+            "brokerConfig.{key} must be a table: its keys are {}",
             open.join(", ")
         )));
     };
@@ -112,11 +111,11 @@ fn check(key: &str, value: &Value) -> Result<(), Problem> {
 
 fn closed(path: &str, open: &str) -> Problem {
     if let Some(field) = field(path) {
-        return invalid(format!("brokerConfig.{path} can't be set here: set {field} in its place"));
+        return invalid(format!("brokerConfig.{path} cannot be set here: set {field} instead"));
     }
     invalid(format!(
-        "brokerConfig.{path} can't be set here: the keys that can are {open}; the others follow \
-         from the other fields of the spec"
+        "brokerConfig.{path} cannot be set here: the allowed keys are {open}; the others are \
+         derived from the rest of the spec"
     ))
 }
 
@@ -124,7 +123,7 @@ fn invalid(message: String) -> Problem {
     Problem::new(ProblemReason::InvalidConfiguration, message)
 }
 
-/// Puts an overlay over a value: maps are merged, everything else is replaced.
+/// Applies an overlay: maps are merged, and other values are replaced.
 fn merge(value: &mut Value, overlay: &Value) {
     match (value, overlay) {
         (Value::Object(value), Value::Object(overlay)) => {
@@ -167,10 +166,10 @@ mod tests {
         for (overlay, said) in [
             (
                 "{cluster: {id: mine}}",
-                "cluster.id can't be set here: the keys that can are feature",
+                "cluster.id cannot be set here: the allowed keys are feature",
             ),
-            ("{cluster: {name: mine}}", "cluster.name can't be set here: set metadata.name"),
-            ("{cluster: null}", "cluster is no table: write the keys below it"),
+            ("{cluster: {name: mine}}", "cluster.name cannot be set here: set metadata.name"),
+            ("{cluster: null}", "cluster must be a table: its keys are"),
             ("{cluster: {feature_level_max: 0}}", "cluster.feature_level_max"),
         ] {
             assert!(refused(overlay).contains(said), "{}", refused(overlay));
@@ -196,13 +195,10 @@ mod tests {
         assert_eq!(sessions.inflight_max, 7, "the field stays");
         assert_eq!(config.retained.expiry_max_seconds, 8);
         for (overlay, said) in [
-            (
-                "{sessions: {expiry_max_seconds: 1}}",
-                "here: set spec.sessions.expiryMax in its place",
-            ),
-            ("{retained: {bytes_max: 1}}", "here: set spec.retained.bytesMax in its place"),
-            ("{partition_policy: serve}", "here: set spec.partitionPolicy in its place"),
-            ("{sessions: {durable_maxx: 1}}", "durable_maxx can't be set here: the keys that can"),
+            ("{sessions: {expiry_max_seconds: 1}}", "here: set spec.sessions.expiryMax instead"),
+            ("{retained: {bytes_max: 1}}", "here: set spec.retained.bytesMax instead"),
+            ("{partition_policy: serve}", "here: set spec.partitionPolicy instead"),
+            ("{sessions: {durable_maxx: 1}}", "durable_maxx cannot be set here: the allowed keys"),
         ] {
             assert!(refused(overlay).contains(said), "{}", refused(overlay));
         }
@@ -248,7 +244,7 @@ mod tests {
 
     #[test]
     fn what_the_broker_would_refuse_is_refused_before() {
-        assert!(refused("{data_dir: /tmp}").contains("brokerConfig.data_dir can't be set here"));
+        assert!(refused("{data_dir: /tmp}").contains("brokerConfig.data_dir cannot be set here"));
         assert!(refused("{log: {levle: debug}}").contains("levle"));
         assert!(refused("{mqtt: {receive_maximum: 0}}").contains("receive_maximum"));
         let said = refused("{rewrites: [{source: a, destination: b/$1}]}");

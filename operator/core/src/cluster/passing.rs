@@ -1,4 +1,4 @@
-//! Which of a cluster's unmet conditions pass by themselves, so that their Events warn nobody. Pure.
+//! Identifies False conditions that are transient, so that they cause no Warning Events. Pure.
 
 use operator_api::{Condition, MqttClusterStatus};
 
@@ -8,12 +8,12 @@ use super::status::PolicyState;
 use crate::membership::Step;
 use crate::rollout::{Decision, NextStep, Observed};
 
-/// What happens to a cluster between two statuses.
+/// A transition between two statuses of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Course<'a> {
-    /// The status that users can read already.
+    /// The published status.
     pub before: &'a MqttClusterStatus,
-    /// The next one.
+    /// The new status.
     pub after: &'a MqttClusterStatus,
     /// Every broker that runs or should run.
     pub brokers: &'a [Observed],
@@ -30,7 +30,7 @@ fn is_true(status: &MqttClusterStatus, type_: &str) -> bool {
 }
 
 impl Course<'_> {
-    /// The types of the conditions that are False only while the operator is at work.
+    /// The condition types that are False only while an operation is in progress.
     #[must_use]
     pub fn passing(&self) -> Vec<String> {
         let unmet = self.after.conditions.iter().filter(|one| one.status == "False");
@@ -38,7 +38,7 @@ impl Course<'_> {
     }
 
     fn passes(&self, condition: &Condition) -> bool {
-        // A missing broker alarms when it takes away what the cluster had, and nobody asked for that.
+        // A missing broker causes a warning only if it degrades the cluster unexpectedly.
         let is_edited = self.before.observed_generation != self.after.observed_generation;
         let is_expected =
             !is_true(self.before, &condition.type_) || is_edited || self.is_changing();
@@ -64,7 +64,7 @@ impl Course<'_> {
         }
     }
 
-    /// Whether the operator replaces a broker or changes the members, and at most one is away.
+    /// Whether a rollout or membership change is in progress, with at most one broker down.
     fn is_changing(&self) -> bool {
         let is_upgrading = is_true(self.before, "Upgrading") || is_true(self.after, "Upgrading");
         let is_at_work =

@@ -1,17 +1,17 @@
-//! A problem with a spec that only the operator can see. Pure data.
+//! Cluster spec errors that CRD validation cannot detect. Pure data.
 
 use operator_api::latest::MqttCluster;
 
-/// Why a spec, although well-formed, can't be acted upon.
+/// Why a well-formed spec cannot be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProblemReason {
     /// A field can't be decoded.
     Unreadable,
-    /// A Secret that the spec names is not there.
+    /// A referenced Secret does not exist.
     SecretMissing,
     /// A Secret lacks an entry that the spec needs.
     SecretIncomplete,
-    /// A Secret holds a certificate that brokers can't show.
+    /// A Secret contains a certificate that brokers cannot serve.
     CertificateUnusable,
     /// cert-manager can't issue a certificate.
     CertificateNotIssued,
@@ -23,7 +23,7 @@ pub enum ProblemReason {
     InvalidPodTemplate,
     /// The brokers would refuse the configuration.
     InvalidConfiguration,
-    /// A value is outside of what the schema should have held it to.
+    /// A value is invalid, although the CRD schema should have rejected it.
     InvalidValue,
     /// The version can't form a cluster with the running one.
     VersionSkipRefused,
@@ -34,7 +34,7 @@ pub enum ProblemReason {
 }
 
 impl ProblemReason {
-    /// Whether only an edit of the spec ends it. The others wait for another object.
+    /// Whether only a spec edit resolves the problem, rather than a change to another object.
     #[must_use]
     pub fn needs_edit(self) -> bool {
         matches!(
@@ -73,7 +73,7 @@ impl ProblemReason {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{message}")]
 pub struct Problem {
-    /// What sort it is.
+    /// The condition reason.
     pub reason: ProblemReason,
     /// What to change.
     pub message: String,

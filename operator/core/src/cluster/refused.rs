@@ -1,5 +1,5 @@
-//! What a cluster's status says when something it was asked for can't be done: what is in force
-//! stays, and `Ready` says what to change. Pure.
+//! The status of a cluster whose spec cannot be applied. The active configuration is kept, and
+//! `Ready` reports what to change. Pure.
 
 use jiff::Timestamp;
 use operator_api::MqttClusterStatus;
@@ -8,7 +8,7 @@ use operator_api::latest::MqttCluster;
 use super::Problem;
 use crate::condition::{Finding, set_conditions, stall};
 
-/// The status of a cluster whose spec can't be acted upon: what was true of the brokers stays.
+/// The status for an invalid spec. The previous broker state is preserved.
 #[must_use]
 pub fn invalid(cluster: &MqttCluster, problems: &[Problem], now: Timestamp) -> MqttClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
@@ -16,7 +16,7 @@ pub fn invalid(cluster: &MqttCluster, problems: &[Problem], now: Timestamp) -> M
     status
 }
 
-/// Says that the spec of a generation can't be acted upon, and why.
+/// Reports why this generation of the spec cannot be applied.
 pub fn refuse_spec(
     status: &mut MqttClusterStatus,
     problems: &[Problem],
@@ -31,8 +31,7 @@ pub fn refuse_spec(
     }
 }
 
-/// Says that a cluster is not what the spec of a generation wants: the reason as one word, and what
-/// to change in words.
+/// Reports that the cluster does not match this generation, with a reason and a message.
 pub fn refuse(
     status: &mut MqttClusterStatus,
     reason: &str,
@@ -45,8 +44,7 @@ pub fn refuse(
     status.observed_generation = generation;
 }
 
-/// Says that a cluster's certificates can't be used or issued, so that nothing can be done with its
-/// brokers; the problems in words.
+/// Reports that certificates cannot be used or issued, which blocks all broker operations.
 pub fn refuse_certificates(
     status: &mut MqttClusterStatus,
     problems: &[String],
@@ -59,7 +57,7 @@ pub fn refuse_certificates(
     status.observed_generation = generation;
 }
 
-/// What is wrong with certificates.
+/// The condition for certificate problems.
 pub(super) fn certificates_invalid(problems: &[String]) -> Finding {
     let message = match problems {
         [] => "the certificates can't be used".to_owned(),

@@ -1,4 +1,4 @@
-//! Revocation lists of other CAs, and OCSP: the brokers' settings, and the condition. Pure.
+//! The broker settings and status condition for external CRLs and OCSP. Pure.
 
 use broker_admin_api::{BrokerStatus, RevocationCheck};
 use broker_config as config;
@@ -14,18 +14,18 @@ use crate::expiry::Place;
 use crate::rollout::History;
 use crate::to_config::ToConfig;
 
-/// The feature level of the first brokers that know these settings.
+/// The feature level required for these settings.
 const LEVEL: u32 = 5;
 
-/// The entry of `crlSecretRef`, unless it names another.
+/// The default key of `crlSecretRef`.
 pub(super) const LIST_KEY: &str = "ca.crl";
 
-/// Revocation lists that brokers get only through the operator, and can't do without.
+/// Required CRLs that brokers receive only through the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NeededList {
-    /// The source of identity whose devices are refused once they are stale.
+    /// The identity provider whose devices are rejected once the CRLs are stale.
     pub source: String,
-    /// Where their owner puts them.
+    /// The user's Secret entry with the CRLs.
     pub place: Place,
     /// The entry with the brokers' copy.
     pub copy: String,
@@ -72,7 +72,7 @@ pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
 }
 
 impl ValidatedCluster {
-    /// The lists of `crlSecretRef` that fail closed. With `crlURLs` brokers get the next ones themselves.
+    /// The fail-closed CRLs of `crlSecretRef`. With `crlURLs`, brokers fetch updates themselves.
     #[must_use]
     pub fn needed_lists(&self) -> Vec<NeededList> {
         let needed = self.authentication.iter().filter_map(|source| {
@@ -90,8 +90,8 @@ impl ValidatedCluster {
         needed.collect()
     }
 
-    /// Removes these settings while the brokers are too old for them. The sources stay: without
-    /// them a fleet would be locked out.
+    /// Removes these settings while the brokers are too old for them. The identity providers are
+    /// kept, or their devices would be locked out.
     pub(super) fn hold_back_revocation_checks(&mut self, history: &History) -> Option<Problem> {
         if !needs_level(self) {
             return None;
@@ -104,14 +104,14 @@ impl ValidatedCluster {
         }
         let message = format!(
             "the brokers have feature level {level}, and need {LEVEL} for crlURLs, whenStale, ocsp \
-             and tls.ocspStapling: {advice}. Until then they fetch no revocation list and ask no \
-             responder. The rest of the spec is in force"
+             and tls.ocspStapling: {advice}. Until then they fetch no CRL and query no OCSP \
+             responder. The rest of the spec is applied"
         );
         Some(Problem::new(ProblemReason::BrokersTooOld, message))
     }
 }
 
-/// A warning that leaves `Ready` alone; `None` for a cluster without lists and responders.
+/// A warning that does not affect `Ready`; `None` without CRLs or OCSP responders.
 pub(super) fn finding<'a>(
     cluster: &ValidatedCluster,
     answers: impl Iterator<Item = &'a BrokerStatus>,
@@ -126,7 +126,7 @@ pub(super) fn finding<'a>(
     let worst = checks.iter().find(|(_, check)| check.stale.is_some());
     let worst = worst.or_else(|| checks.iter().find(|(_, check)| check.failure.is_some()));
     let Some((_, worst)) = worst else {
-        let message = "no broker reports a stale revocation list or a failing responder";
+        let message = "no broker reports a stale CRL or a failing OCSP responder";
         return Some(Finding::new(REVOCATION_CURRENT, true, "Current", message));
     };
     let is_alike = |check: &RevocationCheck| {

@@ -1,4 +1,4 @@
-//! Revocation lists of other CAs and OCSP, from a spec to the brokers' file.
+//! Tests of the configuration rendered for external CRLs and OCSP.
 
 use broker_config::{Config, SourceKind, WhenStale};
 

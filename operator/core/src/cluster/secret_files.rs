@@ -1,7 +1,7 @@
-//! The entries of users' Secrets that brokers read as files. Pure.
+//! The entries of user-provided Secrets that brokers read as files. Pure.
 //!
-//! Brokers read copies, which are in one Secret of the cluster. So a deleted or broken Secret neither
-//! ends logins nor keeps a broker from starting.
+//! Brokers read copies from a single cluster Secret, so a deleted or invalid Secret neither breaks
+//! logins nor prevents a broker from starting.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -19,28 +19,28 @@ use crate::user::SecretData;
 /// The content that an entry must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Anything but nothing.
+    /// Any non-empty value.
     Text,
-    /// A PEM block whose label ends like this.
+    /// A PEM block whose label has this suffix.
     Pem(&'static str),
     /// The CAs of clients, in PEM.
     ClientCas,
-    /// A revocation list in PEM or DER.
+    /// A CRL in PEM or DER.
     RevocationList,
     /// Anything. This text replaces a missing entry.
     Optional(&'static str),
-    /// A token file of enrolment.
+    /// An enrolment token file.
     Tokens,
     /// Earlier enrolment CAs, if there are any. The copy begins with the present one.
     EnrolmentCas,
-    /// What the platform checks itself, before it offers the Secret for a copy.
+    /// Content that the platform validates before the Secret is copied.
     Checked,
 }
 
-/// What an entry holds of a PKI. This crate sees only the markers of PEM, so the platform reads the rest.
+/// The PKI content of an entry. This crate checks only PEM markers; the platform parses the rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PkiContent {
-    /// Certificates. A server's own may stand in for its CA.
+    /// Certificates. A server certificate may be used in place of its CA.
     Certificates,
     /// The CAs of clients.
     ClientCas,
@@ -55,22 +55,22 @@ pub enum PkiContent {
 /// An entry of a user's Secret with certificates, a key or revocation lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PkiEntry<'a> {
-    /// The part of the spec that names it.
+    /// The spec field that refers to the entry.
     pub field: &'a str,
     /// The name of the Secret.
     pub secret: &'a str,
     /// The name of the entry.
     pub key: &'a str,
-    /// What it must hold.
+    /// The required content.
     pub content: PkiContent,
 }
 
 /// One entry of a user's Secret.
 #[derive(Debug)]
 struct Entry {
-    /// The part of the spec that names it.
+    /// The spec field that refers to the entry.
     field: String,
-    /// The start of the copy's name.
+    /// The prefix of the copy's name.
     prefix: &'static str,
     secret: String,
     key: String,
@@ -92,7 +92,7 @@ impl Entry {
         let Self { field, secret, key, .. } = self;
         let Some(data) = data else {
             let message = format!(
-                "{field}: the Secret {secret:?} is not there: create it, with the label \
+                "{field}: the Secret {secret:?} was not found: create it, with the label \
                  {WATCH_LABEL}=true"
             );
             return Err(Problem::new(ProblemReason::SecretMissing, message));
@@ -128,15 +128,15 @@ impl Entry {
     }
 }
 
-/// The entries that a cluster's configuration names.
+/// The Secret entries that a cluster's configuration refers to.
 #[derive(Debug, Default)]
 pub struct SecretFiles {
     folder: PathBuf,
-    /// The start of the copies' names, if it is not the usual one.
+    /// Overrides the default prefix of the copies' names.
     prefix: Option<&'static str>,
-    /// The part of the spec that is being read.
+    /// The spec field being processed.
     pub(super) field: String,
-    /// A Secret that the operator makes, so nobody is asked for it.
+    /// An operator-managed Secret, which is never reported as missing.
     pub(super) made_by_operator: Option<String>,
     entries: Vec<Entry>,
 }
@@ -173,11 +173,11 @@ impl SecretFiles {
         files
     }
 
-    /// The Secret and the key that a copy was made from; `None` if its name doesn't tell.
+    /// The source Secret and key of a copy; `None` if its name does not identify them.
     #[must_use]
     pub fn origin(file: &str) -> Option<(String, String)> {
         let (name, _) = file.split_once('.')?.1.rsplit_once('.')?;
-        // Both parts may hold dots, and a key's `_` became `-`. The digest tells which reading is right.
+        // Both parts may contain dots, and a key's `_` became `-`. The digest disambiguates.
         let readings = name.match_indices('.').flat_map(|(at, _)| {
             let (secret, key) = (&name[..at], &name[at + 1..]);
             [key.to_owned(), key.replace('-', "_")].map(|key| (secret.to_owned(), key))
@@ -192,13 +192,13 @@ impl SecretFiles {
         entries.find(|entry| file.ends_with(&entry.file())).map(|entry| (entry.secret, entry.key))
     }
 
-    /// Whether the brokers read none.
+    /// Whether there are no entries.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The entries of users' Secrets that the platform must check before it offers them for a copy.
+    /// The Secret entries that the platform must validate before they are copied.
     pub fn pki_entries(&self) -> impl Iterator<Item = PkiEntry<'_>> {
         let given =
             self.entries.iter().filter(|e| Some(&e.secret) != self.made_by_operator.as_ref());
@@ -215,21 +215,21 @@ impl SecretFiles {
         })
     }
 
-    /// What brokers have of an entry, from the cluster's `copies`.
+    /// The brokers' copy of an entry.
     #[must_use]
     pub fn copy_in<'a>(&self, copies: &'a SecretData, secret: &str, key: &str) -> Option<&'a [u8]> {
         let entry = self.entries.iter().find(|entry| entry.secret == secret && entry.key == key)?;
         copies.get(&entry.file()).map(Vec::as_slice)
     }
 
-    /// Whether `copies` has all that brokers read of a Secret.
+    /// Whether `copies` contains every required entry of a Secret.
     #[must_use]
     pub fn are_copied(&self, copies: &SecretData, secret: &str) -> bool {
         let mut entries = self.entries.iter().filter(|entry| entry.secret == secret);
         entries.all(|entry| copies.contains_key(&entry.file()))
     }
 
-    /// Notes an entry, and returns the path of its copy.
+    /// Registers an entry, and returns the path of its copy.
     pub(crate) fn entry(&mut self, secret: &str, key: &str, content: Content) -> PathBuf {
         let (field, secret, key) = (self.field.clone(), secret.to_owned(), key.to_owned());
         let entry = Entry { field, prefix: self.prefix.unwrap_or("secret."), secret, key, content };

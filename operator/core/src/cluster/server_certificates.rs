@@ -1,4 +1,4 @@
-//! `spec.tls.serverCertificates` and the other fields that name issuers, from the spec to the brokers' configuration. Pure.
+//! Renders `spec.tls.serverCertificates` and other issuer fields as broker configuration. Pure.
 
 use broker_config::NamedCertificate;
 use operator_api::latest::{IdentitySource, MqttCluster};
@@ -9,20 +9,20 @@ use crate::cert_manager::cluster as cert_manager;
 use crate::rollout::History;
 use crate::user::SecretData;
 
-/// The feature level of brokers that know chains by server name, and pinned keys.
+/// The feature level required for SNI certificates and pinned keys.
 const OUTSIDE_CERTIFICATES_LEVEL: u32 = 5;
 const ENTRIES: [&str; 2] = ["tls.crt", "tls.key"];
 
-/// A chain that brokers show by server name.
+/// A certificate chain that brokers select by SNI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerChain {
-    /// The part of the spec that names it.
+    /// The spec field that refers to the chain.
     pub field: String,
     /// The Secret with the chain and its key.
     pub secret: String,
     /// Whether cert-manager writes that Secret.
     pub is_ordered: bool,
-    /// The names that it is shown for; empty for those in the certificate.
+    /// The server names that select it; empty for those in the certificate.
     pub server_names: Vec<String>,
 }
 
@@ -39,7 +39,8 @@ impl ServerChain {
 }
 
 impl ValidatedCluster {
-    /// As [`Self::hold_back`]. A source with `issuerRef` goes whole: without that it would admit every holder of a certificate.
+    /// As [`Self::hold_back`]. An identity provider with `issuerRef` is removed entirely: without
+    /// that field it would accept every certificate holder.
     pub(super) fn hold_back_certificates(&mut self, history: &History) -> Option<Problem> {
         let has_issuer = |source: &IdentitySource| {
             source.certificates.as_ref().is_some_and(|spec| spec.issuer_ref.is_some())
@@ -59,7 +60,7 @@ impl ValidatedCluster {
     }
 }
 
-/// Whether there can be a cert-manager. Without Kubernetes the fields that name issuers are ignored.
+/// Whether cert-manager can be available. Local mode ignores issuer fields.
 fn has_issuers(facts: &ClusterFacts) -> bool {
     facts.platform != Platform::Local
 }

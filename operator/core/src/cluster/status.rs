@@ -1,4 +1,4 @@
-//! The status of a cluster, from what was found. Pure.
+//! Builds a cluster's status from the observed state. Pure.
 
 use broker_policy::digest::REVISION_DIGITS_SHOWN;
 use jiff::Timestamp;
@@ -15,9 +15,9 @@ use crate::condition::set_conditions;
 use crate::membership::Step;
 use crate::rollout::{NextStep, Observed, Wanted};
 
-/// The condition that names failing sources of identity.
+/// The condition that reports failing identity providers.
 pub const SOURCES_ANSWER: &str = "SourcesAnswer";
-/// The condition that names stale revocation lists and failing OCSP responders.
+/// The condition that reports stale CRLs and failing OCSP responders.
 pub const REVOCATION_CURRENT: &str = "RevocationCurrent";
 
 /// The short form of a policy revision, as statuses show it.
@@ -26,16 +26,16 @@ pub fn short_revision(revision: &str) -> String {
     revision.chars().take(REVISION_DIGITS_SHOWN).collect()
 }
 
-/// What is known of a cluster's policy.
+/// The state of a cluster's access policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicyState {
-    /// The revision that shall be in force; `None` while it isn't known.
+    /// The desired revision; `None` while it is unknown.
     pub wanted_revision: Option<String>,
-    /// How many users it holds.
+    /// The number of users.
     pub users: usize,
-    /// How many rules it holds.
+    /// The number of rules.
     pub rules: usize,
-    /// Why it can't be brought to the brokers; `None` when nothing is wrong.
+    /// Why the policy cannot be applied, if it cannot.
     pub problem: Option<String>,
 }
 
@@ -47,36 +47,36 @@ impl PolicyState {
     }
 }
 
-/// All that a cluster's status is made from.
+/// The inputs for a cluster's status.
 #[derive(Clone, Copy, Debug)]
 pub struct StatusInput<'a> {
     /// The cluster.
     pub cluster: &'a ValidatedCluster,
-    /// Its status before.
+    /// The previous status.
     pub before: &'a MqttClusterStatus,
     /// Every broker that runs or should run, by ordinal.
     pub brokers: &'a [Observed],
-    /// What every broker shall run.
+    /// The desired version and template.
     pub wanted: &'a Wanted,
-    /// What the membership planner said.
+    /// The membership planner's step.
     pub membership: &'a Step,
-    /// What the rollout planner said.
+    /// The rollout planner's step.
     pub rollout: &'a NextStep,
-    /// Whether the release in force has yet to prove stable. A revert would not stop at it.
+    /// Whether the active release has yet to prove stable, and so is not a rollback target.
     pub is_on_trial: bool,
-    /// What will be done next.
+    /// The remaining rollout steps.
     pub plan: &'a [PlannedStep],
     /// The policy.
     pub policy: &'a PolicyState,
-    /// What is wrong with certificates, each in words; empty when nothing is.
+    /// A message for each certificate problem.
     pub certificate_problems: &'a [String],
-    /// Where clients connect.
+    /// The client endpoints.
     pub endpoints: &'a [Endpoint],
     /// The time.
     pub now: Timestamp,
 }
 
-/// Where clients connect inside Kubernetes.
+/// The client endpoints inside Kubernetes.
 #[must_use]
 pub fn kubernetes_endpoints(cluster: &ValidatedCluster) -> Vec<Endpoint> {
     let endpoint = |listener: &operator_api::latest::Listener| Endpoint {
@@ -139,7 +139,7 @@ pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     status
 }
 
-/// Adds a note to what `Ready` says, where that is True.
+/// Appends a note to the `Ready` message if the condition is True.
 pub fn add_to_ready(status: &mut MqttClusterStatus, note: &str) {
     let mut conditions = status.conditions.iter_mut();
     let ready = conditions.find(|found| found.type_ == "Ready" && found.status == "True");
@@ -154,7 +154,7 @@ pub fn differs_beyond_counters(before: &MqttClusterStatus, after: &MqttClusterSt
     let without_counters = |status: &MqttClusterStatus| {
         let mut status = status.clone();
         status.connections = None;
-        // They count clients too. Their other news change `Upgrading` or the generation.
+        // Plan messages include client counts. Other changes alter `Upgrading` or the generation.
         status.plan.iter_mut().for_each(|step| step.message.clear());
         status.capacity = None;
         status.brokers.iter_mut().for_each(|broker| broker.connections = None);

@@ -202,7 +202,7 @@ fn ready_names_what_is_missing() {
     assert_eq!(condition(&unreachable.status(), "QuorumHealthy").status, "True");
     let policy = condition(&unreachable.status(), "PolicyInSync").clone();
     assert_eq!((policy.status.as_str(), policy.reason.as_str()), ("False", "BrokerSilent"));
-    assert!(policy.message.contains("no answer from fleet-0"), "{}", policy.message);
+    assert!(policy.message.contains("no response from fleet-0"), "{}", policy.message);
 
     // It says that it is ready before the platform has seen so: no Service leads clients to it.
     let mut not_seen = well();
@@ -343,7 +343,7 @@ fn a_failing_source_is_named_with_its_cause_and_leaves_the_cluster_ready() {
             .insert("db".into(), "wrong\npassword".into());
     }
     let status = case.status();
-    let message = r#"source "db" failed on fleet-1, fleet-2: wrong password"#;
+    let message = r#"identity provider "db" failed on fleet-1, fleet-2: wrong password"#;
     assert_eq!(condition(&status, SOURCES_ANSWER).message, message);
     assert_eq!(condition(&status, "Ready").status, "True");
 }

@@ -1,7 +1,7 @@
-//! From a spec and what it refers to, to a cluster that makes sense. Pure.
+//! Validates a cluster's spec and references, and fills in defaults. Pure.
 //!
-//! What the schema and its CEL rules refuse is not looked at again; what only the operator can see
-//! becomes a [`Problem`].
+//! The checks of the CRD schema and its CEL rules are not repeated. Each error that only the
+//! operator can detect becomes a [`Problem`].
 
 use std::time::Duration;
 
@@ -38,99 +38,99 @@ pub enum Platform {
     },
 }
 
-/// What the operator knows beside the spec.
+/// The inputs for validation, other than the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterFacts {
-    /// The identity that was issued to the cluster.
+    /// The cluster ID.
     pub cluster_id: String,
     /// Where it runs.
     pub platform: Platform,
     /// The DNS domain of the Kubernetes cluster, such as `cluster.local`; empty for none.
     pub cluster_domain: String,
-    /// Whether the Secret of `tls.authority.secretName` or `issuerRef` is there.
+    /// Whether the Secret of `tls.authority.secretName` or `issuerRef` exists.
     pub has_authority_secret: bool,
-    /// Whether the brokers' group was founded. Before that it has no feature level to hold.
+    /// Whether the Raft group is bootstrapped. Until then there is no feature level to hold.
     pub is_founded: bool,
 }
 
-/// A cluster that makes sense: typed, complete, with every default filled in.
+/// A validated cluster spec: typed, complete and with all defaults filled in.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedCluster {
     /// The cluster's name.
     pub name: String,
     /// Its namespace.
     pub namespace: String,
-    /// The identity of the object, for owner references; empty outside Kubernetes.
+    /// The object's UID, for owner references; empty in local mode.
     pub uid: String,
     /// The generation of the spec.
     pub generation: Option<i64>,
-    /// Who edited the spec last.
+    /// The last editor of the spec.
     pub editor: Editor,
-    /// The identity that was issued to it.
+    /// The cluster ID.
     pub cluster_id: String,
     /// Where it runs.
     pub platform: Platform,
     /// The names of its objects.
     pub names: ClusterNames,
-    /// The wanted version.
+    /// The desired version.
     pub version: String,
-    /// The wanted number of brokers: 1, or 3 to 15.
+    /// The desired number of brokers: 1, or 3 to 15.
     pub replicas: u16,
-    /// How many of them shall vote: 1, 3, 5 or 7, and not more than there are.
+    /// The desired number of voters: 1, 3, 5 or 7, at most `replicas`.
     pub voters: u16,
-    /// Whether it is founded from a backup.
+    /// Whether the cluster is bootstrapped from a backup.
     pub awaits_backup: bool,
     /// The image with tag or digest.
     pub image: String,
-    /// When the image is pulled.
+    /// The image pull policy.
     pub pull_policy: PullPolicy,
-    /// Secrets for pulling it.
+    /// The image pull Secrets.
     pub pull_secrets: Vec<String>,
     /// Requests and limits of the container.
     pub resources: Resources,
     /// The brokers' volumes.
     pub storage: ValidatedStorage,
-    /// Where clients connect.
+    /// The client listeners.
     pub listeners: Vec<Listener>,
-    /// The sources of identity, in order.
+    /// The identity providers, in order.
     pub authentication: Vec<IdentitySource>,
     /// The endpoint at which devices get their certificates.
     pub enrolment: Option<operator_api::cluster::Enrolment>,
     /// The console's own port, and its logins.
     pub console: Option<operator_api::latest::Console>,
-    /// The token that Prometheus shows; `None` if the metrics are open.
+    /// The bearer token for Prometheus; `None` if metrics need no authentication.
     pub metrics_token: Option<SecretKeyRef>,
-    /// A CA that was brought along or ordered from cert-manager: the Secret with it.
+    /// The Secret with a CA provided by the user or by cert-manager.
     pub authority_secret: Option<String>,
-    /// Which CAs shall be replaced, and what the user says of them.
+    /// The CA rotation settings.
     pub rotation: operator_api::cluster::Rotation,
-    /// The chains that brokers show by server name.
+    /// The certificate chains selected by SNI.
     pub server_chains: Vec<ServerChain>,
     /// DNS names and addresses of the server certificate, sorted.
     pub server_names: Vec<String>,
     /// Where the OCSP responses for the server certificates come from.
     pub ocsp_stapling: Option<operator_api::cluster::OcspStapling>,
-    /// How long a leaf certificate lives.
+    /// The lifetime of leaf certificates.
     pub leaf_lifetime: Duration,
-    /// When a message counts as kept.
+    /// The default durability level of messages.
     pub durability: Durability,
-    /// The same by topic; the first that matches decides.
+    /// Per-topic durability levels. The first match applies.
     pub durability_rules: Vec<DurabilityRule>,
-    /// How brokers find each other in Kubernetes.
+    /// The peer discovery method on Kubernetes.
     pub discovery: Discovery,
-    /// What brokers without a quorum do.
+    /// The behaviour of brokers without a quorum.
     pub partition_policy: PartitionPolicy,
     /// Limits of sessions, without those of `brokerConfig`.
     pub sessions: broker_config::Sessions,
     /// Limits of retained messages, likewise.
     pub retained: broker_config::Retained,
-    /// Rights that hold where no MqttAcl speaks.
+    /// The default permissions, for requests that no MqttAcl matches.
     pub policy: PolicySettings,
-    /// How brokers are replaced.
+    /// The rolling update settings.
     pub rollout: ValidatedRollout,
-    /// What is merged over the pod template; empty for nothing.
+    /// The pod template overlay; may be empty.
     pub pod_template: serde_json::Map<String, serde_json::Value>,
-    /// What is merged over the brokers' configuration; empty for nothing.
+    /// The broker configuration overlay; may be empty.
     pub broker_config: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -141,9 +141,9 @@ pub struct ValidatedStorage {
     pub size: String,
     /// The size in bytes.
     pub size_bytes: u64,
-    /// The storage class; `None` for the Kubernetes cluster's own.
+    /// The storage class; `None` for the default.
     pub class_name: Option<String>,
-    /// What becomes of the volumes when the cluster is deleted.
+    /// Whether the volumes are retained when the cluster is deleted.
     pub when_deleted: WhenDeleted,
 }
 
@@ -163,7 +163,7 @@ impl ValidatedCluster {
     }
 }
 
-/// Makes sense of a cluster's spec.
+/// Validates a cluster's spec.
 ///
 /// # Errors
 /// All problems at once, sorted.
@@ -188,9 +188,9 @@ pub fn validate(
         problems.push(Problem::new(
             ProblemReason::SecretMissing,
             format!(
-                "the Secret {secret} of tls.authority.secretName is not there: create it with \
-                 the label mqtt.dunlin.io/watch=true, and with tls.crt, tls.key and ca.crt of one \
-                 CA, or with root.crt and, for each purpose (server, peer, client, admin), \
+                "the Secret {secret} of tls.authority.secretName was not found: create it with the \
+                 label mqtt.dunlin.io/watch=true, and with tls.crt, tls.key and ca.crt of one CA, \
+                 or with root.crt and, for each purpose (server, peer, client, admin), \
                  <purpose>.crt and <purpose>.key"
             ),
         ));
@@ -278,7 +278,7 @@ fn typed(
     }
 }
 
-/// A right is given to one ServiceAccount: pods that run as another would not have it.
+/// The discovery Role is bound to one ServiceAccount, so pods must not run as another.
 fn check_account(cluster: &MqttCluster) -> Option<Problem> {
     let spec = &cluster.spec;
     let account = spec.pod_template.get("spec").and_then(|pod| pod.get("serviceAccountName"));
@@ -287,8 +287,8 @@ fn check_account(cluster: &MqttCluster) -> Option<Problem> {
     }
     Some(Problem::new(
         ProblemReason::InvalidPodTemplate,
-        "podTemplate.spec.serviceAccountName can't be set with discovery kubernetes, which gives the \
-         right to read EndpointSlices to the operator's own ServiceAccount: leave it out, or use \
+        "podTemplate.spec.serviceAccountName cannot be set with discovery kubernetes, which lets \
+         only the operator-managed ServiceAccount read EndpointSlices: remove it, or use \
          discovery dns",
     ))
 }
@@ -312,7 +312,7 @@ fn retained(spec: &Retained, read: &mut Reader) -> broker_config::Retained {
     }
 }
 
-/// The names in the server certificate: of the Services, of each broker, and what the spec adds.
+/// The server certificate's names: the Services, each broker, and extra names from the spec.
 fn server_names(
     cluster: &MqttCluster,
     names: &ClusterNames,
@@ -321,7 +321,7 @@ fn server_names(
 ) -> Vec<String> {
     let listeners = cluster.spec.listeners.iter().map(|l| names.listener_service(&l.name));
     let mut all = cluster.spec.tls.subject_alt_names.clone();
-    // What a person reaches by `kubectl port-forward`.
+    // For `kubectl port-forward`.
     all.push("localhost".to_owned());
     let enrolment = cluster.spec.enrolment.iter().map(|_| names.listener_service(super::ENROLMENT));
     let console = cluster.spec.console.iter().map(|_| names.listener_service(CONSOLE));
@@ -343,7 +343,7 @@ fn server_names(
     all
 }
 
-/// Reads single values and notes what can't be read.
+/// Parses individual values and collects the errors.
 pub(crate) struct Reader<'a> {
     pub(crate) problems: &'a mut Vec<Problem>,
 }
@@ -355,14 +355,16 @@ impl Reader<'_> {
 
     pub(crate) fn duration(&mut self, field: &str, text: &str) -> Duration {
         measure::duration(text).unwrap_or_else(|| {
-            self.note(format!("{field} {text:?} is no duration: write it as in 168h or 10s"));
+            self.note(format!(
+                "{field} {text:?} is not a duration: use a value such as 168h or 10s"
+            ));
             Duration::ZERO
         })
     }
 
     fn bytes(&mut self, field: &str, text: &str) -> u64 {
         measure::bytes(text).unwrap_or_else(|| {
-            self.note(format!("{field} {text:?} is no amount of bytes: write it as in 64Ki"));
+            self.note(format!("{field} {text:?} is not a byte quantity: use a value such as 64Ki"));
             0
         })
     }
@@ -371,7 +373,7 @@ impl Reader<'_> {
         match replicas {
             1 | 3..=15 => u16::try_from(replicas).unwrap_or(1),
             other => {
-                self.note(format!("replicas {other} can't be: use 1, or 3 to 15"));
+                self.note(format!("replicas {other} is invalid: use 1, or 3 to 15"));
                 1
             }
         }
@@ -381,7 +383,7 @@ impl Reader<'_> {
         match voters {
             1 | 3 | 5 | 7 if voters <= replicas => u16::try_from(voters).unwrap_or(1),
             other => {
-                self.note(format!("voters {other} can't be: use 1, 3, 5 or 7, at most replicas"));
+                self.note(format!("voters {other} is invalid: use 1, 3, 5 or 7, at most replicas"));
                 1
             }
         }
@@ -426,7 +428,7 @@ mod tests {
         assert_eq!(read("replicas: 3, voters: 1").unwrap(), (3, 1, Durability::Local));
         for wrong in ["replicas: 2", "replicas: 16", "voters: 2", "replicas: 3, voters: 5"] {
             let problems = read(wrong).unwrap_err();
-            assert!(problems[0].message.contains("can't be: use 1, "), "{wrong}: {problems:?}");
+            assert!(problems[0].message.contains("is invalid: use 1, "), "{wrong}: {problems:?}");
         }
     }
 
@@ -450,7 +452,7 @@ mod tests {
         assert!(read("dns").is_ok());
         let problems = read("kubernetes").unwrap_err();
         assert_eq!(problems[0].reason, ProblemReason::InvalidPodTemplate);
-        assert!(problems[0].message.contains("leave it out, or use discovery dns"), "{problems:?}");
+        assert!(problems[0].message.contains("remove it, or use discovery dns"), "{problems:?}");
     }
 
     #[test]

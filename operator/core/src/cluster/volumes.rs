@@ -1,5 +1,5 @@
-//! Whose the brokers' volumes are. They may outlive their MqttCluster; each claim says which cluster's data it
-//! holds and which authority went with it, so that both are taken up again. Pure.
+//! Ownership of the brokers' PVCs. They may outlive their MqttCluster, so each is annotated with
+//! its cluster ID and CA, which a recreated cluster adopts. Pure.
 
 use std::cmp::Ordering;
 
@@ -14,19 +14,20 @@ use super::validate::ValidatedStorage;
 use crate::membership::{RefuseReason, Step};
 use crate::rollout::{NextStep, Observed};
 
-/// The annotation of a claim with the `clusterID` whose data is on the volume.
+/// The PVC annotation with the `clusterID` of the data on the volume.
 pub const CLUSTER_ID_ANNOTATION: &str = "mqtt.dunlin.io/cluster-id";
-/// The annotation of a claim with the fingerprint of the cluster's own root certificate. Only a Secret that holds
-/// this certificate is taken up as the authority of an earlier cluster.
+/// The PVC annotation with the fingerprint of the cluster's root certificate. An earlier cluster's
+/// CA Secret is adopted only if it contains this certificate.
 pub const AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/authority";
 /// The annotation with the fingerprint of a root that a later cluster may adopt, but does not wait for. It is written
 /// before the Secret gets that root or this owner, so a claim names the Secret's root wherever the operator stops:
 /// see [`super::retention`].
 pub const NEXT_AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/next-authority";
-/// The annotation of a claim whose cluster has had an enrolment CA of the operator. A later cluster waits for that CA.
+/// The PVC annotation for a cluster that has had an operator-managed enrolment CA. A recreated
+/// cluster waits for that CA.
 pub const ENROLMENT_CA_ANNOTATION: &str = "mqtt.dunlin.io/had-enrolment-ca";
 
-/// The claim of a broker's volume.
+/// A broker's PersistentVolumeClaim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The broker's ordinal.
@@ -35,30 +36,30 @@ pub struct Claim {
     pub name: String,
     /// Its uid.
     pub uid: String,
-    /// Whose data is on the volume; `None`: nobody has noted it.
+    /// The cluster ID of the data on the volume; `None` if not annotated.
     pub cluster_id: Option<String>,
-    /// The authority of that cluster.
+    /// The fingerprint of that cluster's root CA.
     pub authority: Option<String>,
-    /// The root that is about to become its authority.
+    /// The fingerprint of its next root CA.
     pub next_authority: Option<String>,
-    /// The mark of [`ENROLMENT_CA_ANNOTATION`].
+    /// The value of [`ENROLMENT_CA_ANNOTATION`].
     pub enrolment_ca: Option<String>,
-    /// When the claim was made.
+    /// The creation time.
     pub created: Timestamp,
-    /// How much room it asks for.
+    /// The requested size.
     pub size: String,
-    /// The storage class that it asks for.
+    /// The requested storage class.
     pub class_name: Option<String>,
-    /// Whether it has a volume. One that has none holds no data.
+    /// Whether the PVC is bound. An unbound PVC has no data.
     pub is_bound: bool,
     /// Whether it is being deleted.
     pub is_terminating: bool,
-    /// Whether it goes with something else: the StatefulSet, where the spec says so.
+    /// Whether it is garbage-collected with an owner: the StatefulSet, if the spec requests it.
     pub is_owned: bool,
 }
 
 impl Claim {
-    /// What matters here of the claim of a broker's volume.
+    /// Extracts the relevant fields of a broker's PVC.
     #[must_use]
     pub fn of(ordinal: u16, claim: &PersistentVolumeClaim) -> Self {
         let metadata = &claim.metadata;
@@ -92,19 +93,19 @@ impl Claim {
         (0..REPLICAS_MAX).filter_map(claim).collect()
     }
 
-    /// Whether it names the root with this fingerprint.
+    /// Whether the PVC is annotated with this root fingerprint.
     #[must_use]
     pub fn names_root(&self, fingerprint: &str) -> bool {
         self.authority.iter().chain(&self.next_authority).any(|named| named == fingerprint)
     }
 
-    /// How it compares with a size in bytes; `None` for one that can't be read.
+    /// Compares the requested size with `size_bytes`; `None` if it cannot be parsed.
     #[must_use]
     pub fn compared_with(&self, size_bytes: u64) -> Option<Ordering> {
         Some(measure::bytes(&self.size)?.cmp(&size_bytes))
     }
 
-    /// The reference by which something stays for as long as this claim does.
+    /// An owner reference to this PVC.
     #[must_use]
     pub fn owner_reference(&self) -> OwnerReference {
         OwnerReference {
@@ -118,8 +119,8 @@ impl Claim {
     }
 }
 
-/// The identity that a new cluster of so many brokers takes up from volumes of an earlier one: of several the
-/// newest. `None`: there is none, and it gets its own.
+/// The cluster ID that a new cluster adopts from existing volumes, the newest if there are several.
+/// With `None` it gets a new ID.
 #[must_use]
 pub fn identity(claims: &[Claim], replicas: u16) -> Option<&str> {
     let stays = |claim: &&Claim| !claim.is_terminating && !claim.is_owned;
@@ -127,21 +128,21 @@ pub fn identity(claims: &[Claim], replicas: u16) -> Option<&str> {
     wanted.filter_map(|claim| claim.cluster_id.as_deref()).max()
 }
 
-/// How many brokers a cluster without a StatefulSet begins with, beside those that it shall have: as many as have
-/// volumes of it, since any of them may be needed for a majority.
+/// The minimum initial replica count of a cluster without a StatefulSet. It covers all the
+/// cluster's volumes, because the quorum may need any of them.
 #[must_use]
 pub fn brokers_of(claims: &[Claim], cluster_id: &str) -> u16 {
     let own = claims.iter().filter(|claim| claim.cluster_id.as_deref() == Some(cluster_id));
     own.map(|claim| claim.ordinal + 1).max().unwrap_or(0)
 }
 
-/// Whether this authority is one that went with a volume of the cluster's name.
+/// Whether any of the PVCs is annotated with this CA.
 #[must_use]
 pub fn is_authority_of(claims: &[Claim], fingerprint: &str) -> bool {
     claims.iter().any(|claim| claim.names_root(fingerprint))
 }
 
-/// What to say of `storage.size` where it is less than a volume has: that nothing shrinks.
+/// A note that volumes never shrink, if a PVC is larger than `storage.size`.
 #[must_use]
 pub fn larger_than_wanted(claims: &[Claim], wanted: &ValidatedStorage) -> Option<String> {
     let is_larger = |claim: &&Claim| {
@@ -155,12 +156,12 @@ pub fn larger_than_wanted(claims: &[Claim], wanted: &ValidatedStorage) -> Option
     (!larger.is_empty()).then(|| format!("volumes never shrink: {}", larger.join(", ")))
 }
 
-/// What tells a cluster's own volumes from others of the same name.
+/// Distinguishes a cluster's own volumes from leftovers with the same name.
 #[derive(Clone, Copy, Debug)]
 pub struct Known<'a> {
-    /// The cluster's identity.
+    /// The cluster ID.
     pub cluster_id: &'a str,
-    /// When its StatefulSet was made; `None`: it is not there yet.
+    /// The StatefulSet's creation time; `None` if it does not exist yet.
     pub set_created: Option<Timestamp>,
     /// Every broker that runs or should run.
     pub brokers: &'a [Observed],
@@ -169,8 +170,8 @@ pub struct Known<'a> {
 }
 
 impl Known<'_> {
-    /// Whether the volume holds this cluster's data, or is empty and will: its claim says so, its broker runs with
-    /// it, or the claim was made for this StatefulSet.
+    /// Whether the volume belongs to this cluster: its PVC is annotated so, its broker runs with
+    /// it, or the PVC was created for this StatefulSet.
     #[must_use]
     pub fn is_own(&self, claim: &Claim) -> bool {
         let is_ours = |status: &BrokerStatus| status.cluster_id == self.cluster_id;
@@ -188,8 +189,8 @@ impl Known<'_> {
         self.brokers.iter().find(|broker| broker.name == name)
     }
 
-    /// Whether a volume keeps its broker from starting: it is said to be another cluster's, or it is older than
-    /// this one and the broker fails.
+    /// Whether a volume prevents its broker from starting: it is annotated with another cluster ID,
+    /// or it predates this cluster and the broker fails.
     fn is_obstacle(&self, claim: &Claim) -> bool {
         let Some(broker) = self.broker(claim) else { return false };
         let instance = broker.instance.as_ref();
@@ -197,7 +198,7 @@ impl Known<'_> {
         !claim.is_terminating && !self.is_own(claim) && (claim.cluster_id.is_some() || fails)
     }
 
-    /// What to say of volumes that keep brokers from starting; `None` when none does.
+    /// Describes the volumes that prevent brokers from starting, if any.
     #[must_use]
     pub fn obstacles(&self, claims: &[Claim], namespace: &str) -> Option<Obstacles> {
         let found: Vec<&Claim> = claims.iter().filter(|claim| self.is_obstacle(claim)).collect();
@@ -214,8 +215,8 @@ impl Known<'_> {
             })
             .collect();
         let message = format!(
-            "left from an earlier cluster, not from this one, {}: {}; {}to give up their data and go on with empty \
-             volumes: {}",
+            "volumes from an earlier cluster (this one is {}): {}; {}to discard their data and \
+             continue with empty volumes: {}",
             self.cluster_id,
             said.join(", "),
             self.way_to_keep(&found, claims, namespace).unwrap_or_default(),
@@ -224,7 +225,7 @@ impl Known<'_> {
         Some(Obstacles { brokers, message })
     }
 
-    /// The command that gives the brokers of these claims new ones.
+    /// The command that replaces these PVCs with empty ones.
     pub(super) fn way_to_replace(&self, claims: &[&Claim], namespace: &str) -> String {
         let names = Vec::from_iter(claims.iter().map(|claim| claim.name.as_str())).join(" ");
         let pods = Vec::from_iter(claims.iter().map(|claim| self.names.broker(claim.ordinal)));
@@ -247,11 +248,11 @@ impl Known<'_> {
                 unknown.push(claim.name.as_str());
             }
         }
-        // The newest identity wins, so this cluster's own volumes would stand in the way.
+        // The newest cluster ID is adopted, so this cluster's own volumes must be deleted.
         let with_own = if own.is_empty() {
             String::new()
         } else {
-            format!(" and give up its own volumes ({})", own.join(", "))
+            format!(" and discard its own volumes ({})", own.join(", "))
         };
         Some(format!(
             "to keep their data: read the ID after \"belongs to cluster\" in `kubectl -n {namespace} logs {broker} \
@@ -267,18 +268,18 @@ impl Known<'_> {
 pub struct Obstacles {
     /// The brokers.
     pub brokers: Vec<String>,
-    /// Which volumes, why, and the command that helps.
+    /// The affected volumes, the cause, and the command that fixes it.
     pub message: String,
 }
 
 impl Obstacles {
-    /// The reason as conditions and Events name it.
+    /// The reason for conditions and Events.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         RefuseReason::ClusterIdMismatch.as_str()
     }
 
-    /// The membership planner's word, where it only waits for such a broker.
+    /// Replaces a membership step that only waits for a blocked broker.
     #[must_use]
     pub fn explain_membership(&self, step: Step) -> Step {
         match step {
@@ -290,7 +291,7 @@ impl Obstacles {
         }
     }
 
-    /// The rollout planner's word: another version would not help such a broker.
+    /// Replaces the rollout step, because another version would not help a blocked broker.
     #[must_use]
     pub fn explain_rollout(&self, step: NextStep) -> NextStep {
         match step {

@@ -1,4 +1,4 @@
-//! Tests of whose volumes are whose.
+//! Tests of volume ownership.
 
 use jiff::Timestamp;
 
@@ -157,7 +157,7 @@ fn volumes_without_an_annotation_are_named_with_the_way_to_keep_their_data() {
     assert!(all.contains("logs fleet-1 --previous"), "{all}");
     assert!(all.contains("pvc data-fleet-0 data-fleet-1 mqtt.dunlin.io/cluster-id=ID"), "{all}");
     let mixed = said(&[claim(0, Some(NEW)), claim(1, None)]);
-    assert!(mixed.contains("give up its own volumes (data-fleet-0)"), "{mixed}");
+    assert!(mixed.contains("discard its own volumes (data-fleet-0)"), "{mixed}");
     assert!(!said(&[claim(1, Some(OLD))]).contains("annotate"));
 }
 

@@ -1,4 +1,4 @@
-//! The answers of `status` and `why`, as data. `-o json` prints them as they are. Pure.
+//! The output of the `status` and `why` commands, as printed by `-o json`. Pure.
 
 use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
@@ -19,11 +19,11 @@ pub struct Overview<'a> {
     pub diagnosis: Diagnosis,
     /// The operator's last report.
     pub status: Option<&'a MqttClusterStatus>,
-    /// The brokers' own answers.
+    /// The statuses that the brokers report.
     pub brokers: Vec<Named<'a, BrokerStatus>>,
     /// Its backups.
     pub backups: Vec<Named<'a, MqttBackupStatus>>,
-    /// The parts that could not be read, in words.
+    /// A message for each part that could not be read.
     pub gaps: &'a [String],
 }
 
@@ -32,12 +32,12 @@ pub struct Overview<'a> {
 pub struct Named<'a, S> {
     /// Its name.
     pub name: &'a str,
-    /// Its status, if it gave one.
+    /// Its status, if available.
     pub status: Option<&'a S>,
 }
 
 impl<'a> Overview<'a> {
-    /// Judges a cluster.
+    /// Diagnoses a cluster.
     #[must_use]
     pub fn of(evidence: &'a Evidence, gaps: &'a [String]) -> Self {
         let Evidence { cluster, brokers, .. } = evidence;

@@ -1,4 +1,4 @@
-//! The symptoms of one broker: volume, pod, process, links and certificates. Pure.
+//! Diagnoses one broker: volume, pod, process, peer links and certificates. Pure.
 
 use broker_admin_api::BrokerStatus;
 use broker_problems::BrokerProblem;
@@ -13,7 +13,7 @@ const CRASH_REMEMBERED: SignedDuration = SignedDuration::from_hours(1);
 pub(super) fn symptoms(evidence: &Evidence, broker: &BrokerEvidence) -> Vec<Symptom> {
     let mut symptoms = Vec::new();
     if let Some(pod) = &broker.pod {
-        // A broker that answers says best why it is not ready.
+        // A reachable broker reports a more precise reason itself.
         if !pod.is_ready() && broker.status().is_none() {
             symptoms.push(of_pod(evidence, broker, pod));
         }
@@ -74,7 +74,7 @@ fn crash(evidence: &Evidence, broker: &BrokerEvidence, seen: &PodEvidence) -> Op
     containers.iter().find_map(|container| {
         let end = container.last_state.as_ref()?.terminated.as_ref()?;
         let (at, reason) = (end.finished_at.as_ref()?.0, end.reason.as_deref()?);
-        let message = format!("container {} ended at {at}: {reason}", container.name);
+        let message = format!("container {} terminated at {at}: {reason}", container.name);
         let advice = match reason {
             "OOMKilled" => "raise spec.resources.limits.memory".to_owned(),
             _ => format!("{} --previous", logs(evidence, broker)),
@@ -89,12 +89,12 @@ fn of_answer(evidence: &Evidence, broker: &BrokerEvidence, status: &BrokerStatus
     let responding = Vec::from_iter(evidence.brokers.iter().filter_map(BrokerEvidence::status));
     let symptom = |problem| match problem {
         BrokerProblem::ManuallyDrained => {
-            let message = "it was drained by hand: it takes no clients, and rollouts wait";
+            let message = "it was drained manually: it accepts no clients and blocks rollouts";
             let advice = format!("{} drain {} --undo", evidence.command, broker.name);
             Some(Symptom::problem(Area::Broker, &object, message, &advice))
         }
         BrokerProblem::NotReady => {
-            let message = format!("it takes no clients: {}", status.ready_message);
+            let message = format!("it accepts no clients: {}", status.ready_message);
             Some(Symptom::problem(Area::Readiness, &object, message, &logs(evidence, broker)))
         }
         BrokerProblem::Link(peer, error) => {

@@ -1,4 +1,4 @@
-//! The symptoms in a cluster's own status. Pure.
+//! Derives symptoms from a cluster's status conditions. Pure.
 
 use operator_api::Condition;
 use operator_api::cluster::FoundedFrom;
@@ -10,7 +10,7 @@ use crate::cluster::hindrance::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_D
 
 pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
 pub(super) const CHECK_OPERATOR: &str =
-    "if this lasts, check that the operator runs and watches this namespace";
+    "if this persists, check that the operator is running and watches this namespace";
 /// A rollout may wait for days for these reasons, while nothing is broken.
 const PLANNED_WAITS: [&str; 3] = ["Paused", "WindowClosed", "OtherClustersFirst"];
 
@@ -35,7 +35,7 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
         Symptom::problem(Area::Spec, "manifests", refusal, "correct the file").into_warning()
     }));
     if let Some((left, all)) = evidence.unreported_loss().filter(|(left, all)| *left <= all / 2) {
-        let message = format!("it has no quorum: {left} of {all} voters answer");
+        let message = format!("it has no quorum: {left} of {all} voters are reachable");
         symptoms.push(Symptom::problem(
             Area::Quorum,
             &object,
@@ -57,7 +57,7 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
     if let Some(ready) = unready.filter(|_| !is_explained) {
         let area = match &*ready.reason {
             "BrokersNotServing" | "BrokerNotSettled" => Area::Readiness,
-            // The symptoms of the pods say the same, with better advice.
+            // The pods' symptoms report the same, with better advice.
             BROKER_CANNOT_START | POD_NOT_CREATED
                 if evidence.brokers.iter().any(|it| it.pod.is_some()) =>
             {
@@ -74,8 +74,8 @@ pub(super) fn symptoms(evidence: &Evidence) -> Vec<Symptom> {
 
 fn absent_operator(evidence: &Evidence) -> Option<Symptom> {
     let namespace = evidence.operator_namespace().filter(|_| evidence.lacks_operator)?;
-    let message = "no operator runs: edits have no effect, nothing is renewed or repaired, and the \
-                   conditions may be out of date";
+    let message = "no operator is running: edits have no effect, nothing is renewed or repaired, \
+        and the conditions may be out of date";
     let advice = format!("kubectl -n {namespace} get deployments,pods");
     Some(Symptom::problem(Area::Operator, &evidence.object(), message, &advice))
 }
@@ -120,7 +120,7 @@ fn meaning(condition: &Condition) -> Option<(Area, bool)> {
 
 pub(super) fn of_condition(area: Area, object: &str, condition: &Condition) -> Symptom {
     let Condition { type_, reason, message, .. } = condition;
-    // A restore has the reasons of a backup. Users and rules share `UnknownCluster` with it.
+    // A restore uses the backup reasons. Users and ACLs also use `UnknownCluster`.
     let is_of_restore = area == Area::Spec
         && reason != "Unreadable"
         && serde_json::from_value::<backup::Reason>(reason.as_str().into()).is_ok();

@@ -1,4 +1,4 @@
-//! Diagnoses of clusters in trouble, and redaction.
+//! Tests of cluster diagnosis and redaction.
 
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! The observations that a diagnosis rests on. Any of them may be missing. Pure.
+//! The observed state that a diagnosis is based on. Any part may be missing. Pure.
 
 use broker_admin_api::BrokerStatus;
 use jiff::Timestamp;
@@ -9,22 +9,22 @@ use operator_api::{Condition, MqttBackup};
 use super::Dependent;
 use crate::cluster::names::ClusterNames;
 
-/// Everything that was seen of one cluster.
+/// The observed state of one cluster.
 #[derive(Clone, Debug)]
 pub struct Evidence {
     /// The cluster.
     pub cluster: MqttCluster,
-    /// Its brokers; empty if nobody looked at them.
+    /// Its brokers; empty if they were not queried.
     pub brokers: Vec<BrokerEvidence>,
     /// Its users, rules and backups.
     pub dependents: Vec<Dependent>,
-    /// Without Kubernetes: a sentence that says that nothing runs.
+    /// In local mode: the message for a cluster that is not running.
     pub stopped: Option<String>,
     /// Whether its operator's Lease shows that no operator runs.
     pub lacks_operator: bool,
     /// Whether that Lease could not be read.
     pub is_operator_unchecked: bool,
-    /// Without Kubernetes: the refused manifests, in words.
+    /// In local mode: a message for each rejected manifest.
     pub refusals: Vec<String>,
     /// The command that advice begins with, such as `kubectl mqtt -n iot`.
     pub command: String,
@@ -32,14 +32,14 @@ pub struct Evidence {
     pub now: Timestamp,
 }
 
-/// Everything that was seen of one broker.
+/// The observed state of one broker.
 #[derive(Clone, Debug, Default)]
 pub struct BrokerEvidence {
     /// Its name.
     pub name: String,
-    /// Its answer, or the reason why there is none; `None` if it could not be asked.
+    /// Its status or the request error; `None` if it could not be queried.
     pub answer: Option<Result<BrokerStatus, String>>,
-    /// Its pod; `None` without Kubernetes, or without the right to see pods.
+    /// Its pod; `None` in local mode, or without permission to read pods.
     pub pod: Option<PodEvidence>,
 }
 
@@ -55,7 +55,7 @@ pub struct PodEvidence {
 }
 
 impl Evidence {
-    /// The evidence of the cluster's object alone.
+    /// Evidence from the MqttCluster object only.
     #[must_use]
     pub fn new(cluster: MqttCluster, command: String, now: Timestamp) -> Self {
         let (brokers, dependents, refusals) = (Vec::new(), Vec::new(), Vec::new());
@@ -90,7 +90,7 @@ impl Evidence {
         self.cluster.status.as_ref()?.operator_namespace.as_deref()
     }
 
-    /// The feature level in words. The brokers stand in for an operator that doesn't report it.
+    /// Describes the feature level. Uses the brokers' reports if the operator reports none.
     #[must_use]
     pub fn feature_level(&self) -> Option<String> {
         let status = self.cluster.status.as_ref()?;
@@ -109,12 +109,12 @@ impl Evidence {
         self.dependents.iter().filter_map(|dependent| dependent.backup.as_deref())
     }
 
-    /// The quorum in words. The status speaks unless the brokers contradict it.
+    /// Describes the quorum. Uses the cluster status unless the brokers contradict it.
     #[must_use]
     pub fn quorum(&self) -> Option<String> {
         let said = self.said_of_quorum().filter(|_| self.stopped.is_none())?;
         Some(match self.unreported_loss() {
-            Some((left, voters)) => format!("{left} of {voters} voters answer"),
+            Some((left, voters)) => format!("{left} of {voters} voters are reachable"),
             None => said.message.clone(),
         })
     }
@@ -123,7 +123,7 @@ impl Evidence {
         self.conditions().iter().find(|condition| condition.type_ == "QuorumHealthy")
     }
 
-    /// The numbers of remaining voters and of all, if the status does not know of the loss yet.
+    /// The remaining and total voter counts, if the status does not reflect a failure yet.
     pub(super) fn unreported_loss(&self) -> Option<(usize, usize)> {
         let said = self.said_of_quorum().filter(|said| said.status == "True")?;
         let answers = self.brokers.iter().filter_map(BrokerEvidence::status);
@@ -156,14 +156,14 @@ impl BrokerEvidence {
         format!("broker/{}", self.name)
     }
 
-    /// Its answer, if it gave one.
+    /// Its status, if it responded.
     #[must_use]
     pub fn status(&self) -> Option<&BrokerStatus> {
         self.answer.as_ref()?.as_ref().ok()
     }
 
-    /// Whether it takes clients; `None` if nothing tells. The pod speaks for a silent broker,
-    /// because the fault may lie with the port-forward.
+    /// Whether it accepts clients; `None` if unknown. Uses pod readiness for an unreachable broker,
+    /// because the port-forward may be at fault.
     pub(super) fn serves(&self) -> Option<bool> {
         match (&self.answer, &self.pod) {
             (Some(Ok(status)), _) => Some(status.ready),
@@ -182,7 +182,7 @@ impl PodEvidence {
 }
 
 impl Evidence {
-    /// Adds what Kubernetes knows of each broker. `pod_failure` tells why a pod can't start.
+    /// Adds each broker's Kubernetes state. `pod_failure` returns why a pod cannot start.
     pub fn add_pods(
         &mut self,
         pods: &[Pod],

@@ -10,10 +10,10 @@ use super::conditions::{self, CHECK_OPERATOR};
 use super::{Area, Evidence, Symptom, objects};
 use crate::condition::is_true;
 
-/// A longer message is cut. The object's status has all of it.
+/// Longer messages are truncated. The object's status has the full text.
 const MESSAGE_CHARS_MAX: usize = 500;
 
-/// What is wrong with a cluster and its objects.
+/// The problems of a cluster and its dependent objects.
 #[derive(Debug)]
 pub struct Findings {
     symptoms: Vec<Symptom>,
@@ -22,7 +22,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Those in the cluster's own status, and its refused manifests.
+    /// The findings from the cluster's status and rejected manifests.
     #[must_use]
     pub fn of(evidence: &Evidence) -> Self {
         let mut symptoms = conditions::symptoms(evidence);
@@ -32,19 +32,19 @@ impl Findings {
         Self { symptoms, is_cluster_ready, now: evidence.now }
     }
 
-    /// Whether the cluster's status says `Ready`.
+    /// Whether the cluster is `Ready`.
     #[must_use]
     pub const fn is_cluster_ready(&self) -> bool {
         self.is_cluster_ready
     }
 
-    /// Adds those of an object that names the cluster. `conditions` is `None` without a status.
+    /// Adds the findings for a dependent object. `conditions` is `None` without a status.
     pub fn add(&mut self, kind: &str, metadata: &ObjectMeta, conditions: Option<&[Condition]>) {
         let found = objects::of_object(kind, metadata, conditions.unwrap_or_default());
         self.symptoms.extend(found.into_iter().map(Symptom::into_warning));
     }
 
-    /// Adds those of a user and its certificate.
+    /// Adds the findings for a user and its certificate.
     pub fn add_user(&mut self, user: &MqttUser, status: Option<&MqttUserStatus>) {
         let Some(status) = status else { return };
         self.add("MqttUser", &user.metadata, Some(&status.conditions));
@@ -55,7 +55,7 @@ impl Findings {
     /// The report, with causes before effects. The same findings give the same report.
     #[must_use]
     pub fn report(mut self) -> DiagnosisReport {
-        // The brokers know better whether they serve, and the operator is about to see the latest edit.
+        // Brokers report their own readiness, and the operator is about to process the latest edit.
         self.symptoms.retain(|one| {
             !matches!(one.area, Area::Quorum | Area::Readiness) && one.advice != CHECK_OPERATOR
         });
@@ -65,7 +65,7 @@ impl Findings {
         let mut findings: Vec<_> = self.symptoms.into_iter().take(room).map(finding).collect();
         findings.extend((count > room).then(|| OperatorFinding {
             object: "other objects".to_owned(),
-            message: format!("{} more findings are left out", count - room),
+            message: format!("{} more findings are omitted", count - room),
             next_step: Some("`kubectl mqtt status -o json` lists all".to_owned()),
         }));
         DiagnosisReport { findings }
@@ -115,6 +115,6 @@ mod tests {
         assert_eq!([&all[0].object, &all[1].object], ["mqttcluster/fleet", "mqttacl/b000"]);
         assert_eq!(all[0].message.chars().count(), MESSAGE_CHARS_MAX + 1);
         assert_eq!(all.len(), DiagnosisReport::FINDINGS_MAX);
-        assert_eq!(all[99].message, "52 more findings are left out");
+        assert_eq!(all[99].message, "52 more findings are omitted");
     }
 }

@@ -1,5 +1,5 @@
-//! The decisions of `kubectl mqtt` and the console's overview: whether a cluster is well, which problem
-//! comes first, why an object waits, and which text must stay out of a report. Pure.
+//! Cluster diagnosis for `kubectl mqtt` and the console: health, prioritised problems, reasons for
+//! unready objects, and redaction of reports. Pure.
 
 mod answers;
 mod brokers;
@@ -19,32 +19,32 @@ pub use findings::Findings;
 pub use objects::Dependent;
 pub use redact::{Redactor, redact_object};
 
-/// The state of a cluster in one word. The worst comes first.
+/// The overall health of a cluster, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Health {
-    /// No broker takes clients.
+    /// No broker accepts clients.
     Down,
-    /// Clients are served, but something is broken or under way.
+    /// Clients are served, but there is a fault or a change in progress.
     Degraded,
     /// There are warnings at most.
     Healthy,
 }
 
-/// The weight of a symptom.
+/// The severity of a symptom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Severity {
-    /// The object is not as its spec says.
+    /// The object does not match its spec.
     Problem,
     /// The object works, but needs attention.
     Warning,
 }
 
-/// The place of a symptom. Causes come before their effects.
+/// The component that a symptom affects. Causes sort before their effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub enum Area {
-    /// The operator does not act.
+    /// The operator is not reconciling.
     Operator,
-    /// A manifest can't be carried out.
+    /// A manifest cannot be applied.
     Spec,
     /// A broker's volume.
     Volume,
@@ -54,19 +54,19 @@ pub enum Area {
     Certificate,
     /// A broker's process, or its links to the others.
     Broker,
-    /// The members and their votes.
+    /// Raft membership.
     Membership,
-    /// The leader and its majority.
+    /// The Raft leader and quorum.
     Quorum,
-    /// The replacement of brokers.
+    /// A rolling update.
     Rollout,
-    /// Brokers that run and take no clients.
+    /// Running brokers that accept no clients.
     Readiness,
-    /// The enforcement of rights.
+    /// Enforcement of the access policy.
     Policy,
-    /// A source of identity.
+    /// An identity provider.
     Source,
-    /// The room for queues.
+    /// Queue capacity.
     Capacity,
     /// An object of a declared kind.
     Integration,
@@ -76,16 +76,16 @@ pub enum Area {
     Rights,
 }
 
-/// One thing that is wrong.
+/// A single problem or warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Symptom {
-    /// Its weight.
+    /// Its severity.
     pub severity: Severity,
-    /// Its place.
+    /// The affected component.
     pub area: Area,
     /// The object, as `broker/fleet-0`.
     pub object: String,
-    /// The facts.
+    /// The description.
     pub message: String,
     /// The next step.
     pub advice: String,
@@ -114,7 +114,7 @@ impl Symptom {
     }
 }
 
-/// The answer to "is it well, and if not, what first?"
+/// A cluster's health and its prioritised symptoms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Diagnosis {
     /// The state.
@@ -123,7 +123,7 @@ pub struct Diagnosis {
     pub symptoms: Vec<Symptom>,
 }
 
-/// Judges a cluster. The brokers' own answers count more than its status, which may be old.
+/// Diagnoses a cluster. Broker reports take precedence over its status, which may be stale.
 #[must_use]
 pub fn diagnose(evidence: &Evidence) -> Diagnosis {
     let mut symptoms = conditions::symptoms(evidence);

@@ -1,4 +1,4 @@
-//! The symptoms of the objects that refer to a cluster. Pure.
+//! Diagnoses the objects that refer to a cluster. Pure.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -29,7 +29,7 @@ pub struct Dependent {
 }
 
 impl Dependent {
-    /// Their kinds as commands list them: declared kinds last, and each before those that it names.
+    /// The kinds in listing order: declared kinds last, each before the kinds it refers to.
     #[must_use]
     pub fn kinds() -> Vec<&'static Kind> {
         let mut all = Vec::from_iter(KINDS.iter().filter(|kind| kind.name() != "MqttCluster"));
@@ -126,7 +126,8 @@ pub(super) fn certificate(
     lifetime: &str,
     now: Timestamp,
 ) -> Option<Symptom> {
-    let advice = "check that the operator runs, and CertificatesValid of the cluster";
+    let advice =
+        "check that the operator is running, and see the cluster's CertificatesValid condition";
     let symptom = |message: String| Symptom::problem(Area::Certificate, object, message, advice);
     if end <= now {
         return Some(symptom(format!("its certificate expired at {end}")));

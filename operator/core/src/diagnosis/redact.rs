@@ -1,5 +1,5 @@
-//! Keeps secrets out of a report. No Secret goes into one; this module covers the secrets that
-//! people put elsewhere. Pure.
+//! Redacts secrets from reports. Reports never include Secrets, so this covers sensitive values in
+//! other places. Pure.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -12,9 +12,9 @@ use crate::user::SecretData;
 
 /// Shorter values are not searched for: they occur in any text.
 const SECRET_BYTES_MIN: usize = 6;
-/// Entries of Secrets that are public, beside certificates.
+/// Secret entries that are public, in addition to certificates.
 const PUBLIC_ENTRIES: [&str; 3] = ["username", "uri", "certificatesSince"];
-/// The endings of fields that hold a secret itself, and not its name or file.
+/// Suffixes of fields that contain a secret value rather than a reference.
 const SECRET_FIELDS: [&str; 4] = ["password", "secret", "token", "credentials"];
 
 /// Removes the free-form values of a Kubernetes object: environment, arguments, headers, settings,
@@ -84,7 +84,7 @@ pub struct Redactor {
 }
 
 impl Redactor {
-    /// Learns the values of a Secret: in Base64, and each line as it is and as JSON writes it.
+    /// Registers a Secret's values: in Base64, and each line both verbatim and JSON-escaped.
     pub fn learn(&mut self, secret: &SecretData) {
         let is_public = |key: &str| key.ends_with(".crt") || PUBLIC_ENTRIES.contains(&key);
         for (_, value) in secret.iter().filter(|(key, _)| !is_public(key)) {
@@ -93,7 +93,7 @@ impl Redactor {
         }
     }
 
-    /// Learns the headers and the paths of URLs in a cluster's spec, which its `broker.toml` repeats.
+    /// Registers the headers and URL paths in a cluster's spec, which `broker.toml` repeats.
     pub fn learn_spec(&mut self, spec: &Value) {
         let mut open = vec![("", spec)];
         while let Some((key, value)) = open.pop() {
@@ -139,14 +139,14 @@ impl Redactor {
         clean
     }
 
-    /// The longest known secret that the text begins with.
+    /// The length of the longest known secret at the start of `text`.
     fn known_length(&self, text: &str) -> Option<usize> {
         let candidates = self.known.get(text.as_bytes().first_chunk::<SECRET_BYTES_MIN>()?)?;
         candidates.iter().filter(|secret| text.starts_with(*secret)).map(String::len).max()
     }
 }
 
-/// The private key in PEM that the text begins with. It may be cut short.
+/// The length of the PEM private key, possibly truncated, at the start of `text`.
 fn key_length(text: &str) -> Option<usize> {
     let (label, body) = text.strip_prefix("-----BEGIN ")?.split_once("-----")?;
     let is_body = |c: char| c.is_ascii_alphanumeric() || c.is_whitespace() || "+/=\\".contains(c);

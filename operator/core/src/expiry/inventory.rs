@@ -1,4 +1,4 @@
-//! The certificates that a cluster uses, and where each is kept. Pure.
+//! An inventory of a cluster's certificates and their locations. Pure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,22 +11,22 @@ use super::stage::Validity;
 use super::user::validity_of_user;
 use crate::cluster::NeededList;
 
-/// What a certificate is for. Of two that end together, the earlier role is named.
+/// A certificate's purpose. If two expire together, the earlier variant is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Brokers show it to clients.
+    /// A server certificate.
     Server,
-    /// Brokers show it to each other.
+    /// A peer certificate.
     Peer,
-    /// The operator shows it to brokers.
+    /// The operator's client certificate for the admin API.
     Admin,
-    /// It is an MqttUser's.
+    /// An MqttUser's certificate.
     User,
-    /// It is the root or an intermediate.
+    /// The root CA or an intermediate.
     Authority,
-    /// It is in a Secret that the MqttCluster names.
+    /// A certificate in a Secret that the MqttCluster refers to.
     Given,
-    /// It is in a Secret that a sink or a bridge names.
+    /// A certificate in a Secret that a sink or bridge refers to.
     Integration,
 }
 
@@ -74,19 +74,19 @@ impl fmt::Display for Place {
 /// One certificate in use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// What it is for.
+    /// Its purpose.
     pub role: Role,
-    /// Where a person replaces it.
+    /// The entry to update when replacing it.
     pub place: Place,
     /// Its common name.
     pub name: String,
-    /// What it shares with a certificate of the same subject and key.
+    /// Identifies its subject and key, which a re-signed certificate shares.
     pub identity: String,
-    /// Whether it signs others.
+    /// Whether it is a CA.
     pub is_authority: bool,
     /// Whether the operator renews it. Otherwise its owner must.
     pub is_managed: bool,
-    /// When it is valid.
+    /// Its validity period.
     pub validity: Validity,
 }
 
@@ -102,22 +102,22 @@ impl Certificate {
 /// All certificates of one cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
-    /// By identity, and by the entry where each entry counts for itself.
+    /// Keyed by identity, and also by location where each entry is tracked separately.
     pub(super) certificates: BTreeMap<(Option<Place>, String), Certificate>,
-    /// Those of MqttUsers. Their own statuses name them.
+    /// MqttUser certificates. Their own statuses have the details.
     pub(super) users: Vec<Validity>,
     /// The CRLs that the operator signs, up to their next update.
     pub(super) lists: Vec<Validity>,
-    /// The lists of other CAs that brokers need, each behind its next update.
+    /// The required external CRLs, each with its next update time.
     pub(super) needed_lists: Vec<(Timestamp, NeededList)>,
 }
 
 impl Inventory {
     /// Adds the certificates of one entry.
     ///
-    /// A certificate that was signed again with its key replaces the older one: within the entry, or,
-    /// for the cluster's authority, wherever that was first found. Of a general trust store only the
-    /// last one counts, because some of its members are always near their end.
+    /// A certificate re-signed with the same key replaces the older one: within the entry or, for
+    /// the cluster's CA, wherever it was first found. In a general trust store only the last to
+    /// expire counts, because some members are always near expiry.
     pub fn add(&mut self, mut entry: Vec<Certificate>) {
         if entry.len() > BUNDLE_MAX {
             entry.sort_by_key(|certificate| certificate.validity.not_after);
@@ -136,12 +136,12 @@ impl Inventory {
         }
     }
 
-    /// Adds a CRL that the operator signs for others. It counts for the budget alone.
+    /// Adds a CRL that the operator signs. It affects only the operator-down budget.
     pub fn add_revocation_list(&mut self, validity: Validity) {
         self.lists.push(validity);
     }
 
-    /// Adds a list of another CA, as the brokers have it. It counts for the budget alone.
+    /// Adds the brokers' copy of an external CRL. It affects only the operator-down budget.
     pub fn add_needed_list(&mut self, list: NeededList, next_update: Timestamp) {
         self.needed_lists.push((next_update, list));
     }

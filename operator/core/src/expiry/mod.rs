@@ -1,8 +1,8 @@
-//! Every certificate that a cluster uses, and how near its end is. Pure.
+//! Tracks the expiry of every certificate that a cluster uses. Pure.
 //!
-//! An [`Inventory`] holds the dates. Its [`Outlook`] at one moment gives the condition, the Events,
-//! the metrics and the operator-down budget. Texts hold absolute times only, so a status changes
-//! when a threshold is passed or a certificate is replaced, and not otherwise.
+//! An [`Inventory`] stores the dates. Its [`Outlook`] provides the condition, Events, metrics and
+//! operator-down budget. Messages contain only absolute times, so a status changes only when a
+//! threshold is crossed or a certificate is replaced.
 
 mod inventory;
 mod outlook;
@@ -14,7 +14,7 @@ pub use outlook::{Outlook, Warning};
 pub use stage::{Stage, Validity};
 pub(crate) use user::finding_of_user;
 
-/// The condition of a cluster that names certificates near their end. It leaves `Ready` alone.
+/// The cluster condition for expiring certificates. It does not affect `Ready`.
 pub const CERTIFICATES_RENEWED: &str = "CertificatesRenewed";
-/// The same of an MqttUser, which has it only while it is False.
+/// The corresponding MqttUser condition, present only while False.
 pub const CERTIFICATE_RENEWED: &str = "CertificateRenewed";

@@ -1,4 +1,4 @@
-//! What an inventory means at one moment. Pure.
+//! Derives expiry warnings and the operator-down budget from a certificate inventory. Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::stage::{Stage, Validity};
 use super::{CERTIFICATE_RENEWED, CERTIFICATES_RENEWED};
 use crate::condition::{Finding, set_conditions};
 
-/// Warnings that the condition names. The others follow as these are mended.
+/// The maximum warnings listed in the condition. Others appear as these are resolved.
 const NAMED_MAX: usize = 20;
 
 /// A certificate that has passed a threshold, or all certificates of MqttUsers that have passed one.
@@ -22,31 +22,31 @@ const NAMED_MAX: usize = 20;
 pub struct Warning {
     /// The last threshold that it has passed.
     pub stage: Stage,
-    /// What it is for.
+    /// The certificate's purpose.
     pub role: Role,
-    /// Where it is; `None` for those of MqttUsers.
+    /// Its location; `None` for MqttUser certificates.
     pub place: Option<Place>,
-    /// How many certificates it stands for.
+    /// The number of certificates covered.
     pub count: usize,
-    /// Which one it is, when it ends and what to do. It differs between stages.
+    /// The certificate, its expiry time and the remedy. Differs between stages.
     pub message: String,
 }
 
-/// The certificates of a cluster at one moment.
+/// The expiry state of a cluster's certificates at a given time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outlook {
     /// The most urgent first.
     pub warnings: Vec<Warning>,
-    /// The earliest end of each role.
+    /// The earliest expiry for each role.
     pub ends: BTreeMap<Role, Timestamp>,
-    /// What breaks next if nothing is renewed or copied any more.
+    /// The first failure to expect if the operator stops renewing and copying.
     pub budget: Option<OperatorDownBudget>,
     /// When the next certificate passes a threshold.
     pub next_threshold: Option<Timestamp>,
 }
 
 impl Inventory {
-    /// Judges all certificates at `now`.
+    /// Evaluates all certificates at `now`.
     #[must_use]
     pub fn outlook(&self, now: Timestamp) -> Outlook {
         let mut ends = BTreeMap::new();
@@ -71,7 +71,7 @@ impl Inventory {
         own.chain(self.users.iter().map(|validity| (Role::User, *validity, None)))
     }
 
-    /// What others renew counts too: only the operator brings it to the brokers.
+    /// Externally renewed certificates count too, because only the operator copies them.
     fn budget(&self, now: Timestamp) -> Option<OperatorDownBudget> {
         let own_lists = self.lists.iter().map(|list| Break {
             at: list.not_after,
@@ -80,8 +80,8 @@ impl Inventory {
         });
         let needed_lists = self.needed_lists.iter().map(|(at, list)| {
             let what = format!(
-                "brokers refuse the devices of the source {:?}: the revocation list in {}, passes \
-                 its next update",
+                "brokers refuse the devices of identity provider {:?}: the CRL in {}, passes its \
+                 next update",
                 list.source, list.place
             );
             Break { at: *at, shown: *at, what }
@@ -105,7 +105,7 @@ impl Inventory {
     }
 }
 
-/// Something that breaks without the operator.
+/// A failure that occurs if the operator stays down.
 struct Break {
     at: Timestamp,
     /// The time for the status: rounded down where `at` moves often.
@@ -120,8 +120,8 @@ impl Outlook {
         set_conditions(&mut status.conditions, &[self.finding()], generation, now);
     }
 
-    /// The warnings that `before` does not name yet. The status is the memory, so each threshold of
-    /// each certificate is told once, also across restarts.
+    /// The warnings not yet in `before`. Comparing with the status reports each threshold of each
+    /// certificate once, even across restarts.
     pub fn news<'a>(&'a self, before: &'a MqttClusterStatus) -> impl Iterator<Item = &'a Warning> {
         let told = before.conditions.iter().find(|one| one.type_ == CERTIFICATES_RENEWED);
         self.named().filter(move |one| told.is_none_or(|told| !told.message.contains(&one.message)))
@@ -162,7 +162,9 @@ fn warning(certificate: &Certificate, now: Timestamp) -> Option<Warning> {
         (_, true) if role == Role::Authority && certificate.place.entry.starts_with("old.") => {
             "it is retired, so make sure that every device has the new bundle and certificate"
         }
-        (true, _) => "the operator has not replaced it, so mend what CertificatesValid names",
+        (true, _) => {
+            "the operator has not replaced it, so fix the problem that CertificatesValid reports"
+        }
         (false, true) => "put a renewed one there, or remove it if nothing depends on it",
         (false, false) => "put a renewed certificate and its key there",
     };
@@ -183,12 +185,12 @@ fn warning_of_users(stage: Stage, count: usize) -> Warning {
 fn effect(role: Role, is_authority: bool) -> &'static str {
     match role {
         Role::Server => "clients refuse the brokers",
-        Role::Peer => "a broker can't link to the others",
+        Role::Peer => "a broker cannot connect to its peers",
         Role::Admin => "the admin API refuses the operator's certificate",
         Role::User => "brokers refuse MqttUsers",
-        Role::Authority => "certificates of the cluster's authority are refused",
+        Role::Authority => "certificates issued by the cluster's CA are refused",
         Role::Given if is_authority => "certificates of a CA in the spec are refused",
-        Role::Given => "a certificate that the brokers show is refused",
+        Role::Given => "a certificate that the brokers present is refused",
         Role::Integration => "a sink or a bridge can't connect",
     }
 }

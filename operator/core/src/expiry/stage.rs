@@ -1,4 +1,4 @@
-//! The thresholds of 30, 14 and 7 days. Pure.
+//! Certificate expiry thresholds of 30, 14 and 7 days. Pure.
 
 use broker_certificates::expiry::threshold;
 use jiff::Timestamp;
@@ -7,7 +7,7 @@ const MINUTE: i64 = 60;
 const HOUR: i64 = 60 * MINUTE;
 const DAY: i64 = 24 * HOUR;
 
-/// How near the end of a certificate is.
+/// How close a certificate is to expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// 30 days are left.
@@ -16,7 +16,7 @@ pub enum Stage {
     Expiring,
     /// 7 days are left.
     AboutToExpire,
-    /// It has ended.
+    /// The certificate has expired.
     Expired,
 }
 
@@ -45,7 +45,7 @@ impl Stage {
         }
     }
 
-    /// What a sentence says of the certificate, before the time of its end.
+    /// The phrase that precedes the expiry time in a message.
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::NotRenewed => "is due for renewal and expires",
@@ -56,7 +56,7 @@ impl Stage {
     }
 }
 
-/// When a certificate is valid.
+/// A certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
     /// Its start.
@@ -72,15 +72,15 @@ impl Validity {
         Stage::ALL.into_iter().rev().find(|stage| now.as_second() >= self.start_of(*stage))
     }
 
-    /// When the next stage begins; `None` after the end.
+    /// When the next stage starts; `None` after expiry.
     #[must_use]
     pub fn next_threshold(self, now: Timestamp) -> Option<Timestamp> {
         let starts = Stage::ALL.into_iter().map(|stage| self.start_of(stage));
         Timestamp::from_second(starts.filter(|start| *start > now.as_second()).min()?).ok()
     }
 
-    /// The end, rounded down to a step that is small beside the life. In a large fleet the earliest
-    /// end moves every few minutes, and a status must not follow it.
+    /// The expiry, rounded down by a small fraction of the lifetime. In a large fleet the earliest
+    /// expiry changes every few minutes, which must not cause status writes.
     pub(super) fn rounded_end(self) -> Timestamp {
         let step = [DAY, HOUR].into_iter().find(|step| self.life() >= 30 * step);
         let end = self.not_after.as_second();

@@ -1,4 +1,4 @@
-//! The certificate of one MqttUser. Pure.
+//! The expiry condition of an MqttUser's certificate. Pure.
 
 use jiff::Timestamp;
 use operator_api::{MqttUser, MqttUserStatus, measure};
@@ -24,7 +24,7 @@ pub(super) fn validity_of_user(user: &MqttUser, status: &MqttUserStatus) -> Opti
     Some(Validity { not_before, not_after })
 }
 
-/// The user's condition; `None` while its certificate is far from its end.
+/// The user's condition; `None` while its certificate is far from expiry.
 pub(crate) fn finding_of_user(
     user: &MqttUser,
     status: &MqttUserStatus,
@@ -33,8 +33,8 @@ pub(crate) fn finding_of_user(
     let validity = validity_of_user(user, status)?;
     let stage = validity.stage(now)?;
     let message = format!(
-        "the certificate in {}, {} at {}: mend what CredentialsIssued names, then give the device \
-         the new certificate",
+        "the certificate in {}, {} at {}: fix the problem that CredentialsIssued reports, then \
+         give the device the new certificate",
         Place::secret(&user.secret_name(), CERTIFICATE),
         stage.words(),
         validity.not_after,

@@ -1,4 +1,4 @@
-//! Whether the brokers can hold all queues and streams when they are full. Pure.
+//! Checks that the brokers have capacity for all integration queues and streams. Pure.
 
 use broker_config::QueueSpec;
 use operator_api::measure;
@@ -14,7 +14,7 @@ const INDEX_BYTES: i128 = 150;
 /// A broker's budget leaves a quarter of its memory limit free.
 const MEMORY_PER_INDEX_BYTE: i128 = 4;
 
-/// What records hold when they are full.
+/// The storage that queues and streams need at their limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Room {
     pub(super) queued_bytes: u64,
@@ -41,7 +41,7 @@ impl Room {
     }
 }
 
-/// What the brokers lack for this room, with advice; `None` if it fits.
+/// Describes the brokers' capacity shortfall, with advice; `None` if there is none.
 pub(super) fn shortage(cluster: &ValidatedCluster, room: Room) -> Option<String> {
     of_queues(cluster, room).or_else(|| of_streams(cluster, room))
 }
@@ -65,7 +65,7 @@ fn of_queues(cluster: &ValidatedCluster, room: Room) -> Option<String> {
     let bytes_max = cluster.storage.size_bytes / VOLUME_PER_QUEUED_BYTE;
     if bytes > bytes_max {
         return Some(format!(
-            "the cluster's queues may grow to {}Mi together, but a volume has room for {}Mi: \
+            "the cluster's queues may grow to {}Mi together, but a volume has capacity for {}Mi: \
              lower spec.queue.bytesMax, or raise the MqttCluster's spec.storage.size",
             bytes >> 20,
             bytes_max >> 20

@@ -1,4 +1,4 @@
-//! Checks the wanted records, and remembers the last valid record of each. Pure.
+//! Validates the desired records, and keeps each object's last valid record. Pure.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,17 +17,17 @@ use crate::rights::Survey;
 pub struct Facts {
     /// The object's kind.
     pub kind: &'static str,
-    /// Who edited the object last.
+    /// The object's last editor.
     pub editor: Editor,
-    /// Why the policy lacks this generation. It may hold an earlier one.
+    /// Why this generation is not in the policy. An earlier one may be.
     pub problem: Option<Problem>,
-    /// The warnings of its check.
+    /// Validation warnings.
     pub warnings: Vec<String>,
-    /// What the brokers lack to hold all queues of the cluster when they are full.
+    /// The brokers' capacity shortfall if all the cluster's queues were full.
     pub shortage: Option<String>,
 }
 
-/// The other objects of the cluster, as a check sees them.
+/// Gives validation access to the cluster's other objects.
 #[derive(Debug)]
 pub struct Others<'a> {
     compiler: &'a Compiler,
@@ -48,12 +48,12 @@ impl Others<'_> {
         self.compiler.records.get(&RecordKey::of::<R>(own_name))?.read()
     }
 
-    /// What all objects hold when they are full.
+    /// The storage that all objects need at their limits.
     pub(super) fn room(&self) -> Room {
         self.asked().wanted.room
     }
 
-    /// The problem of a spec that names this record, if the brokers are too old for its kind.
+    /// The error for a reference to this record, if the brokers are too old for its kind.
     pub(super) fn too_old(&self, key: &RecordKey) -> Option<Problem> {
         self.asked().too_old(Kind::of_record(key)?)
     }
@@ -63,37 +63,37 @@ impl Others<'_> {
         self.compiler
     }
 
-    /// Advice for a spec that names this record; `None` if the record is there.
+    /// Advice for a reference to this record; `None` if the record exists.
     #[must_use]
     pub fn missing(&self, key: &RecordKey) -> Option<String> {
         let (kind, name) = (Kind::of_record(key)?.name(), key.name());
         Some(match self.asked().facts.get(key).and_then(|facts| facts.problem.as_ref()) {
             _ if self.compiler.records.contains_key(key) => return None,
-            // Two objects that name each other would quote each other without end.
+            // Objects that refer to each other would otherwise nest their messages endlessly.
             Some(Problem {
                 reason: ProblemReason::OfKind(_, Remedy::Dependency(other)), ..
             }) => {
-                format!("{kind} {name:?} waits for {other} itself: see its status")
+                format!("{kind} {name:?} is itself waiting for {other}: see its status")
             }
-            Some(problem) => format!("{kind} {name:?} is not in force: {}", problem.message),
+            Some(problem) => format!("{kind} {name:?} is not active: {}", problem.message),
             None if !is_object_name(name) => {
                 format!("no {kind} can be named {name:?}: use lower-case letters, digits, - and .")
             }
-            None => format!("this cluster has no {kind} {name:?}: create it, or name another"),
+            None => format!("this cluster has no {kind} {name:?}: create it, or correct the name"),
         })
     }
 }
 
-/// Whether the brokers take a kind.
+/// Whether the brokers support a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Support {
-    /// No broker has answered. Assuming that they do keeps the revision across a restart.
+    /// No broker has responded. Assuming support keeps the revision stable across a restart.
     Assumed,
-    /// A broker's version can't.
+    /// A broker's version does not support it.
     TooOld,
-    /// Their version can, but the cluster has not reached the feature level.
+    /// All versions support it, but the cluster has not reached the feature level.
     NotYet,
-    /// They do. The feature level never falls.
+    /// Supported. The feature level never decreases.
     Proven,
 }
 
@@ -103,11 +103,11 @@ pub(crate) struct Compiler {
     wanted: Wanted,
     /// The highest feature level that the cluster is known to have reached.
     level_reached: u32,
-    /// The feature level of the oldest broker that answered last.
+    /// The lowest feature level supported by a broker in the last poll.
     level_lowest: Option<u32>,
     /// The last valid record of each object.
     records: BTreeMap<RecordKey, Record>,
-    /// The modules that those records name.
+    /// The modules that those records refer to.
     pub(crate) stock: Stock,
     facts: BTreeMap<RecordKey, Facts>,
     /// The objects whose check need not run again until they change.
@@ -120,7 +120,7 @@ impl Compiler {
     /// Compiles the objects if they or their Secrets have changed, and returns whether they have.
     pub(crate) fn want(&mut self, wanted: Wanted) -> bool {
         if !["", wanted.cluster_id.as_str()].contains(&self.wanted.cluster_id.as_str()) {
-            // Another cluster has taken the name.
+            // The cluster was recreated under the same name.
             *self = Self::default();
         }
         let is_news = self.wanted != wanted;
@@ -135,7 +135,7 @@ impl Compiler {
         is_news
     }
 
-    /// Notes the brokers' feature levels. Returns whether the policy may change.
+    /// Records the brokers' feature levels. Returns whether the policy may change.
     pub(crate) fn learn_level(&mut self, survey: &Survey) -> bool {
         let supports = |it: &Self| Vec::from_iter(DECLARED.iter().map(|kind| it.support(kind)));
         let (before, answers) = (supports(self), || survey.answers.values());
@@ -148,7 +148,7 @@ impl Compiler {
         }
         self.compile();
         if was_assumed {
-            // Such a record was never sent. The next push recalls the one in force.
+            // Such a record was never sent. The next push reads back the active one.
             let is_too_new = |facts: &Facts| {
                 facts.problem.as_ref().is_some_and(|it| it.reason == ProblemReason::BrokersTooOld)
             };
@@ -157,7 +157,7 @@ impl Compiler {
         true
     }
 
-    /// Why the cluster is below this feature level; `None` if it isn't, or no broker has answered.
+    /// Why the cluster is below `level`; `None` if it is not, or no broker has responded.
     pub(crate) fn why_below(&self, level: u32) -> Option<ProblemReason> {
         let lowest = self.level_lowest.filter(|_| self.level_reached < level)?;
         let rises = lowest >= level && self.wanted.level_max.is_none_or(|max| max >= level);
@@ -173,7 +173,7 @@ impl Compiler {
         }
     }
 
-    /// Takes records that the brokers have. Those of broken objects stay in the policy.
+    /// Loads records read back from the brokers. Those of invalid objects stay in the policy.
     pub(crate) fn recall(&mut self, running: Vec<Record>) {
         let (mut parts, running): (Vec<_>, Vec<_>) =
             running.into_iter().partition(|record| is_of_module(&record.key()));
@@ -181,7 +181,7 @@ impl Compiler {
             let key = record.key();
             let Some(Kind { traits, .. }) = Kind::of_record(&key) else { continue };
             self.level_reached = self.level_reached.max(traits.level);
-            // After a start, such a record was accepted without the comparison.
+            // After a restart, such a record was accepted without comparing it to the active one.
             if traits.follows_record || !self.records.contains_key(&key) {
                 self.settled.remove(&key);
                 self.stock.recall(&record, &mut parts);
@@ -206,7 +206,7 @@ impl Compiler {
         self.records.retain(|key, _| keys.contains(key) || !is_deleted(key));
         self.stock.modules.retain(|key, _| self.records.contains_key(key));
         let (naming, named): (Vec<_>, Vec<_>) = drafts.iter().partition(|it| it.names_others);
-        // The second round is for an object that names a younger one of its own kind.
+        // The second round resolves references to newer objects of the same kind.
         for draft in named.iter().chain(&named).chain(&naming) {
             let (key, shortage) = (&draft.key, self.wanted.shortage.clone());
             let (problem, warnings) = match self.facts.remove(key) {
@@ -260,7 +260,7 @@ impl Compiler {
         }
     }
 
-    /// The problem of a kind that the brokers won't take until somebody acts.
+    /// The error for a kind that the brokers cannot support without user action.
     fn too_old(&self, kind: &Kind) -> Option<Problem> {
         let level = kind.traits.level;
         let advice = match self.support(kind) {
@@ -272,7 +272,7 @@ impl Compiler {
         Some(Problem::new(ProblemReason::BrokersTooOld, message))
     }
 
-    /// The copies that the records name. Others are removed once the policy `is_enforced`.
+    /// The Secret copies that records use. Others are removed once the policy `is_enforced`.
     pub(crate) fn copies(&self, is_enforced: bool) -> Copies {
         let named: BTreeSet<_> = self.records.values().flat_map(named_by).map(Into::into).collect();
         let mut fresh = self.wanted.copies.fresh.clone();

@@ -7,20 +7,20 @@ use broker_policy::Record;
 
 use crate::user::SecretData;
 
-/// The start of each copy's name.
+/// The prefix of each copy's name.
 pub(super) const PREFIX: &str = "integration-secret.";
 
-/// The wanted content of the cluster's Secret for integrations. `Debug` shows no value.
+/// The desired content of the cluster's integration Secret. `Debug` omits the values.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Copies {
     /// The entries that can be read now.
     pub(super) fresh: SecretData,
-    /// All files that records name; `None` while brokers may still have other records.
+    /// All files that records refer to; `None` while brokers may still have other records.
     pub(super) named: Option<BTreeSet<String>>,
 }
 
 impl Copies {
-    /// Updates the stored copies. Those of a vanished Secret stay while a record names them.
+    /// Updates the stored copies. Copies of a deleted Secret stay while a record uses them.
     #[must_use]
     pub fn update(&self, mut stored: SecretData) -> SecretData {
         stored.retain(|file, _| self.named.as_ref().is_none_or(|named| named.contains(file)));

@@ -1,4 +1,4 @@
-//! How a sink or a bridge logs in. The keys of its Secret decide. Pure.
+//! Derives the credentials of a sink or bridge from the keys in its Secret. Pure.
 
 use broker_config::{self as config, Secret};
 use operator_api::SecretName;
@@ -21,7 +21,7 @@ pub(super) struct Credentials<'a> {
     is_used: bool,
 }
 
-/// What every target takes.
+/// The login settings common to all targets.
 pub(super) struct Login {
     pub(super) username: Option<Secret>,
     pub(super) password: Option<Secret>,

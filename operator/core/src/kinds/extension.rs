@@ -74,7 +74,8 @@ impl Declared for MqttExtension {
     }
 }
 
-/// The brokers' table without its secrets. An amount that can't be read becomes one that they refuse.
+/// The broker's extension settings without secrets. A malformed quantity becomes a value that fails
+/// validation.
 fn extension_spec(object: &MqttExtension, files: &mut SecretFiles) -> ExtensionSpec {
     let (spec, default) = (&object.spec, ExtensionLimits::DEFAULT);
     let (allow, limits) = (&spec.allow, &spec.limits);
@@ -141,7 +142,7 @@ fn source(module: &api::Module, find: Find<'_>) -> Result<Source, Problem> {
     }
 }
 
-/// The first login for the registry. Pull secrets without one are a mistake.
+/// The first credentials for the registry. It is an error if the pull secrets have none.
 fn login(module: &api::Module, image: &Image, find: Find<'_>) -> Result<Option<String>, Problem> {
     for at in &module.pull_secrets {
         let logins = value("module.pullSecrets", &at.name, ".dockerconfigjson", find)?;
@@ -153,8 +154,8 @@ fn login(module: &api::Module, image: &Image, find: Find<'_>) -> Result<Option<S
         return Ok(None);
     }
     let message = format!(
-        "spec.module.pullSecrets: none has a login for {0}: make one with `kubectl create secret \
-         docker-registry --docker-server {0}`",
+        "spec.module.pullSecrets: none has credentials for {0}: create one with `kubectl create \
+         secret docker-registry --docker-server {0}`",
         image.registry
     );
     Err(Problem::new(ProblemReason::SecretIncomplete, message))
@@ -163,7 +164,7 @@ fn login(module: &api::Module, image: &Image, find: Find<'_>) -> Result<Option<S
 fn secret(field: &str, name: &str, find: Find<'_>) -> Result<SecretData, Problem> {
     (find.secret)(name).ok_or_else(|| {
         let message = format!(
-            "spec.{field}: the Secret {name:?} is not there: create it, with the label \
+            "spec.{field}: the Secret {name:?} was not found: create it, with the label \
              {WATCH_LABEL}=true"
         );
         Problem::new(ProblemReason::SecretMissing, message)

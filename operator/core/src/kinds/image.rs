@@ -20,10 +20,10 @@ pub struct Image {
     pub digest: Option<Digest>,
 }
 
-/// What a manifest leads to.
+/// The next object to fetch after a manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It is an index, and this is its manifest for WebAssembly.
+    /// The WebAssembly manifest of an index.
     Manifest(Digest),
     /// This layer is the module, or an archive with it.
     Layer(Digest),
@@ -106,7 +106,8 @@ impl Next {
         let inner = manifests.iter().find(|it| it["platform"]["architecture"] == "wasm");
         let layer = layer.or(layers.last()).and_then(digest).map(Self::Layer);
         layer.or(inner.or(manifests.first()).and_then(digest).map(Self::Manifest)).ok_or(
-            "the manifest names no layer by its SHA-256: push the module with `oras push IMAGE FILE.wasm`",
+            "the manifest has no layer with a SHA-256 digest: push the module with `oras push \
+             IMAGE FILE.wasm`",
         )
     }
 }

@@ -1,10 +1,10 @@
-//! Takes the objects of [`Declared`] kinds to records, and gives their statuses. Pure.
+//! Compiles objects of [`Declared`] kinds into broker records, and builds their statuses. Pure.
 //!
-//! [`Wanted`] reads the objects, their Secrets and their ConfigMaps. The [rights driver](crate::rights) compiles them,
-//! and sends them with the users' records.
+//! [`Wanted`] reads the objects, their Secrets and their ConfigMaps. The [access control
+//! driver](crate::rights) compiles them, and sends them with the users' records.
 //!
-//! Removing a record deletes its messages. So a broken object keeps its last valid record, and only
-//! the deletion of the object removes it. A restarted operator reads such records from the brokers.
+//! Removing a record deletes its messages, so an invalid object keeps its last valid record until
+//! the object is deleted. A restarted operator reads such records back from the brokers.
 
 mod capacity;
 mod compile;

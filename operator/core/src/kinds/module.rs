@@ -1,4 +1,4 @@
-//! The modules of extensions: what a platform is asked to get, and which ones the policy holds. Pure.
+//! WebAssembly modules of extensions: fetch requests, and the cache of modules in use. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,29 +12,29 @@ use super::image::Image;
 use crate::policy::{Problem, ProblemReason};
 use crate::user::SecretData;
 
-/// The modules of one cluster together. Each broker and the operator hold them in memory.
+/// The total module size limit per cluster. Brokers and the operator keep them in memory.
 const MODULES_BYTES_MAX: usize = 64 << 20;
-/// The most memory and store, and the most fuel, with which the operator starts a module itself.
+/// The limits on memory and store, and on fuel, for the operator's dry run of a module.
 const REHEARSAL_BYTES_MAX: u32 = 96 << 20;
 const REHEARSAL_FUEL_MAX: u32 = 1_000_000_000;
 
-/// Gives the module of an order at once, or else `ModulePending` or the reason why there is none.
+/// Returns the requested module without blocking, or else `ModulePending` or the failure.
 pub type FindModule<'a> = &'a dyn Fn(Order) -> Result<Module, Problem>;
 
-/// All that decides whether a module can run. It holds secrets, so it has no `Debug`.
+/// The inputs for fetching and validating a module. It has no `Debug`, as it contains secrets.
 #[derive(PartialEq, Eq)]
 pub struct Order {
-    /// The extension's table.
+    /// The extension's settings.
     pub spec: ExtensionSpec,
     /// The values of its secrets.
     pub secrets: SecretData,
-    /// Where the module is.
+    /// The module's location.
     pub source: Source,
     /// The SHA-256 that it must have, in lower-case hexadecimal.
     pub sha256: Option<String>,
 }
 
-/// Where a module is.
+/// The location of a module.
 #[derive(PartialEq, Eq)]
 pub enum Source {
     /// In a ConfigMap, which holds these bytes.
@@ -47,14 +47,14 @@ pub enum Source {
     Image {
         /// Its reference.
         image: Image,
-        /// User and password in Base64, as HTTP's scheme Basic has them.
+        /// Username and password in Base64, for HTTP Basic authentication.
         login: Option<String>,
-        /// How the registry is reached.
+        /// The registry's connection settings.
         access: Access,
     },
 }
 
-/// How a server with a module is reached.
+/// The connection settings for a module server.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Access {
     /// Trust anchors in PEM, in place of the system's.
@@ -77,7 +77,7 @@ impl Order {
         Some(image.to_string())
     }
 
-    /// Whether the operator can afford to run the module's start. Otherwise only the brokers try it.
+    /// Whether the operator can afford a dry run of `start`. Otherwise only the brokers run it.
     #[must_use]
     pub const fn is_rehearsed(&self) -> bool {
         let bytes = self.spec.limits.memory_bytes.saturating_add(self.spec.allow.store_bytes);
@@ -85,7 +85,7 @@ impl Order {
     }
 }
 
-/// A module as the brokers get it. A clone shares the pieces and their digests.
+/// A module in the form sent to brokers. Clones share the chunks and their digests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Module {
     /// Its part of the extension's record.
@@ -96,7 +96,7 @@ pub struct Module {
 }
 
 impl Module {
-    /// Cuts a module with these hooks into pieces, and hashes them.
+    /// Splits a module into chunks, and hashes them.
     ///
     /// # Errors
     /// None for a module of up to 16 MiB.
@@ -107,17 +107,17 @@ impl Module {
         Ok(Self { facts, image: None, pieces: pieces.map_err(|error| error.to_string())? })
     }
 
-    /// Puts it together again.
+    /// Reassembles the module.
     ///
     /// # Errors
-    /// A piece is missing or damaged.
+    /// A chunk is missing or damaged.
     pub fn bytes(&self) -> Result<Vec<u8>, String> {
         self.facts.assemble(|name| self.pieces.get(&RecordKey::of::<Piece>(name))?.read())
     }
 }
 
-/// The record that says which module an extension's image stood for. Brokers only store it, so that
-/// neither a restarted operator nor a restored cluster resolves a tag again.
+/// Records the module that an extension's image resolved to. Brokers only store it, so that neither
+/// a restarted operator nor a restored cluster resolves the tag again.
 #[derive(Serialize, Deserialize)]
 struct Pulled {
     extension: String,
@@ -153,7 +153,7 @@ pub struct Stock {
 }
 
 impl Stock {
-    /// The module that a remote order stands for, if it needs no fetch.
+    /// The cached module for a remote request, if no fetch is needed.
     #[must_use]
     pub fn held(&self, order: &Order) -> Option<&Module> {
         let has_digest =
@@ -168,7 +168,7 @@ impl Stock {
         }
     }
 
-    /// Takes an extension's next `module`, if it fits beside those of the others and the `coming` ones.
+    /// Accepts an extension's new `module` if it fits with the other and the `coming` modules.
     ///
     /// # Errors
     /// The cluster's modules would be too large together.
@@ -188,8 +188,8 @@ impl Stock {
         Err(Problem::new(ProblemReason::LimitReached, message))
     }
 
-    /// Takes the module of a record that the brokers have. `parts` are those of their records that a
-    /// push would remove, so the pieces are among them unless another extension shares them.
+    /// Recovers a module from the brokers' records. `parts` are the records that a push would
+    /// remove, which include its chunks unless another extension shares them.
     pub(super) fn recall(&mut self, record: &Record, parts: &mut Vec<Record>) {
         /// A later version may have written fields of `spec` that this one refuses.
         #[derive(Deserialize)]
@@ -215,7 +215,7 @@ impl Stock {
             .insert(record.key(), Module { facts, image: pulled.map(|it| it.image), pieces });
     }
 
-    /// The records of the modules whose extensions are sent. No piece is copied or hashed.
+    /// The module records of the extensions that are sent. No chunk is copied or hashed.
     pub(super) fn records(&self, is_sent: impl Fn(&RecordKey) -> bool) -> RecordSet {
         let sent = Vec::from_iter(self.modules.iter().filter(|(key, _)| is_sent(key)));
         let pulled = sent.iter().filter_map(|(key, module)| {

@@ -112,7 +112,7 @@ impl Declared for MqttRule {
     }
 }
 
-/// Fails unless the rule's stream, if it names one, is in force and keeps the rule's topics.
+/// Fails unless the rule's stream, if any, is active and stores the rule's topics.
 fn need_stream(spec: &RuleSpec, rule: &Rule, others: &Others<'_>) -> Result<(), Problem> {
     let Some(stream) = &spec.stream else { return Ok(()) };
     let key = RecordKey::of::<StreamRecord>(&stream.name);
@@ -121,7 +121,7 @@ fn need_stream(spec: &RuleSpec, rule: &Rule, others: &Others<'_>) -> Result<(), 
         return Err(Problem::new(reason, format!("spec.stream: {message}")));
     }
     let find = |name: &str| Some(others.record::<StreamRecord>(name)?.read::<StreamRecord>()?.0);
-    // An edit of the stream can mend it, so the rule is not stalled.
+    // An edit of the stream can fix this, so the rule is not stalled.
     rule.check_stream(spec, find)
         .map_err(|error| Problem { reason: STREAM_MISSING, ..invalid(error) })
 }
@@ -154,7 +154,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("username", "credentialsSecretRef"),
 ];
 
-/// The brokers' complaint, with the key as a manifest writes it.
+/// Converts a broker validation error, using the manifest's field name.
 pub(super) fn invalid(error: EntryError) -> Problem {
     let Mistake { path, cause } = error.mistake;
     let field = path.spelled(|key| match FIELDS.iter().find(|(own, _)| *own == key) {

@@ -15,9 +15,9 @@ use super::{Declared, Find, Inputs, Others, Traits, schema_spec};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
 
-/// The most warnings in a status.
+/// The maximum number of warnings in a status.
 const WARNINGS_MAX: usize = 16;
-/// The most characters of a quoted line.
+/// The maximum length of a quoted line, in characters.
 const QUOTE_MAX: usize = 80;
 
 /// A definition does not compile.
@@ -75,7 +75,7 @@ impl Declared for MqttSchema {
     }
 }
 
-/// Fails unless the schemas that the SQL in `field` names are in force.
+/// Fails unless the schemas that the SQL in `field` refers to are active.
 pub(super) fn need_schemas<'a>(
     field: &str,
     names: impl IntoIterator<Item = &'a String>,
@@ -86,7 +86,7 @@ pub(super) fn need_schemas<'a>(
     Err(Problem::new(SCHEMA_MISSING, format!("spec.{field}: {advice}")))
 }
 
-/// The error with its key as a manifest writes it.
+/// Formats the error with the manifest's field name.
 fn said(error: &SchemaError) -> String {
     format!("spec.{}: {}", error.path.spelled(|key| key.to_lower_camel_case()), error.mistake)
 }
@@ -97,7 +97,7 @@ fn invalid(SchemaRecord(spec): &SchemaRecord, error: &SchemaError) -> Problem {
         [_, Step::Index(at), ..] if message.starts_with("spec.versions") => {
             let text =
                 spec.versions.get(*at).and_then(|it| it.json_schema.iter().chain(&it.avro).next());
-            // Kubernetes keeps no lines of an inline definition, so the number alone finds nothing.
+            // Kubernetes reformats an inline definition, so the line number alone is useless.
             let line = text.zip(error.mistake.place).and_then(|(text, (line, _))| {
                 text.source.lines().nth(line.saturating_sub(1) as usize)
             });

@@ -1,4 +1,4 @@
-//! From an MqttSchema and its ConfigMaps to the brokers' own type. Pure.
+//! Converts an MqttSchema and its ConfigMaps to the broker's configuration type. Pure.
 
 use std::collections::BTreeMap;
 
@@ -135,8 +135,8 @@ fn protobuf(spec: &Protobuf, find: FindConfigMap<'_>) -> Result<config::Protobuf
     Ok(made)
 }
 
-/// Adds the entries that the texts name. A key can't hold a `/`, so `a/b.proto` is the key
-/// `a_b.proto`, or else `b.proto`.
+/// Adds the imported entries. A key cannot contain `/`, so `a/b.proto` maps to the key `a_b.proto`,
+/// or else `b.proto`.
 fn add_imports(schema: &mut config::ProtobufSchema, data: &ConfigMapData) {
     /// Bounds the copies of one entry under many paths.
     const IMPORTS_MAX: usize = 256;

@@ -1,4 +1,4 @@
-//! Where an MqttSchema's definitions come from.
+//! Tests of inline and ConfigMap definitions in an MqttSchema.
 
 use broker_config::SchemaVersion;
 use operator_api::MqttSchema;
@@ -18,7 +18,7 @@ const FILES: [(&str, &[u8]); 7] = [
     ("utf16.json", b"\xff\xfe{\0}\0"),
 ];
 
-/// A version with these fields, after the admission of laptop mode.
+/// A version with these fields, after admission in local mode.
 fn version(fields: &str) -> Result<SchemaVersion, String> {
     let spec = format!("{{clusterRef: {{name: a}}, versions: [{{version: 1, {fields}}}]}}");
     let manifest = format!("{{metadata: {{name: a}}, spec: {spec}}}");

@@ -1,6 +1,6 @@
-//! From the specs of the three kinds to the brokers' own types. Pure.
+//! Converts rule, sink and bridge specs to the broker's configuration types. Pure.
 //!
-//! A number that is too large becomes one that the brokers' checks refuse.
+//! An out-of-range number becomes a value that fails the broker's validation.
 
 use broker_config as config;
 use operator_api::integration::{Queue, bridge, rule, sink};
@@ -12,7 +12,7 @@ use crate::cluster::authentication::{from_file, headers, seconds, sentinel};
 use crate::cluster::secret_files::Content;
 use crate::to_config::ToConfig;
 
-/// A rule as the brokers get it.
+/// Converts a rule to the broker's type.
 #[must_use]
 pub fn rule_spec(object: &MqttRule) -> config::RuleSpec {
     let spec = &object.spec;
@@ -30,7 +30,7 @@ pub fn rule_spec(object: &MqttRule) -> config::RuleSpec {
     }
 }
 
-/// A sink without its Secrets. It tells the sink's type, and can't log in.
+/// A sink without its Secrets: enough to determine its type, but not to log in.
 #[must_use]
 pub fn sink_spec(object: &MqttSink) -> config::SinkSpec {
     sink(object, &mut SecretFiles::default(), &|_| None)

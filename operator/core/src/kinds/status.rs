@@ -20,7 +20,7 @@ use crate::rights::{Survey, is_serving};
 pub(crate) const QUEUES_FIT: &str = "QueuesFit";
 /// The condition that turns False before a queue is full.
 pub(crate) const QUEUE_HAS_ROOM: &str = "QueueHasRoom";
-/// The percentage of a limit at which it does.
+/// The queue utilisation, in percent, at which the condition turns False.
 const FILLING_FROM: u64 = 80;
 /// It turns True again below this percentage, so that it doesn't flap.
 const FILLING_UNTIL: u64 = 70;
@@ -37,7 +37,7 @@ pub struct Status {
     /// The policy revision with which that generation first became Ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// The warnings of its check. Only a kind that gives any needs this field.
+    /// Validation warnings. Only kinds that produce warnings need this field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Its conditions.
@@ -48,13 +48,13 @@ pub struct Status {
     pub(super) own: Map<String, Value>,
 }
 
-/// The time between two writes of counters and messages, for a cluster with so many integrations.
+/// The interval between status writes for counters and messages, given the object count.
 #[must_use]
 pub fn details_every(objects: usize) -> Duration {
     Duration::from_secs((objects as u64 / 2).max(10))
 }
 
-/// Whether a status differs in more than counters and the brokers' words. Those change all the time.
+/// Whether a status differs in more than counters and broker messages, which change often.
 #[must_use]
 pub fn is_urgent(before: Option<&Status>, after: &Status) -> bool {
     fn gist(one: &Condition) -> (&str, &str, Option<i64>, Option<&str>) {
@@ -83,7 +83,7 @@ pub fn refused(
     Status { observed_generation, conditions, ..Status::default() }
 }
 
-/// What the serving brokers reported at the last survey.
+/// The serving brokers' reports from the last poll.
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     /// By the record's key, then by the broker's name.
@@ -129,7 +129,7 @@ impl Reports {
         current.retain(|(_, one)| Some(&one.version) == version.as_ref());
 
         let mut status = before.cloned().unwrap_or_default();
-        // A broker that stops answering takes nothing back.
+        // An unreachable broker does not reset the condition.
         let was_running = is_true(&status.conditions, "Running", generation);
         let expected = self.serving + if was_running { 0 } else { self.silent };
         let running = match problem {
@@ -144,7 +144,7 @@ impl Reports {
         let ready = match findings.iter().find(|finding| finding.verdict != Verdict::True) {
             Some(cause) => Finding::new("Ready", false, &cause.reason, &cause.message),
             None if traits.connects => {
-                Finding::new("Ready", true, "Running", "it is in force and connected")
+                Finding::new("Ready", true, "Running", "it is active and connected")
             }
             None => Finding::new("Ready", true, "Running", "every serving broker enforces it"),
         };
@@ -181,8 +181,8 @@ impl Reports {
 /// Reports about one integration, each with its broker's name.
 type ByBroker<'a> = [(&'a String, &'a Reported)];
 
-/// Whether an input is checked for a generation that has its verdict. That holds until the next one,
-/// so a restart of the operator takes nothing back.
+/// Whether an already evaluated generation is being revalidated. The old result is kept meanwhile,
+/// so that an operator restart does not reset the status.
 fn is_checked_again(
     problem: Option<&Problem>,
     before: Option<&Status>,
@@ -198,7 +198,7 @@ fn compiled(problem: Option<&Problem>, has_record: bool) -> Finding {
     let Some(Problem { reason, message }) = problem else {
         return Finding::new("Compiled", true, "Compiled", "the spec is valid");
     };
-    let kept = if has_record { ". The last valid version stays in force" } else { "" };
+    let kept = if has_record { ". The last valid version remains active" } else { "" };
     Finding::new("Compiled", false, reason.as_str(), format!("{message}{kept}"))
 }
 
@@ -216,9 +216,9 @@ fn running(
     if in_force.count() < expected.max(1) {
         Finding::new("Running", false, progress.reason, &progress.message)
     } else if is_earlier {
-        Finding::new("Running", true, "EarlierVersion", "the last valid version is in force")
+        Finding::new("Running", true, "EarlierVersion", "the last valid version is active")
     } else {
-        Finding::new("Running", true, "Running", "it is in force on every serving broker")
+        Finding::new("Running", true, "Running", "it is active on every serving broker")
     }
 }
 
@@ -260,7 +260,7 @@ fn room(queue: &QueueStatus, before: &Status) -> Finding {
         .and_then(Value::as_u64)
         .is_some_and(|dropped| queue.dropped > dropped);
     if percent >= FULL_FROM || drops || was.is_some_and(|was| was.reason == "QueueFull") {
-        let message = format!("the queue has reached its limit, where it drops messages: {advice}");
+        let message = format!("the queue has reached its limit and drops messages: {advice}");
         return Finding::new(QUEUE_HAS_ROOM, false, "QueueFull", message);
     }
     let message = format!("the queue is {percent}% full: {advice}");

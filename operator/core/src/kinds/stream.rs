@@ -19,7 +19,7 @@ use crate::condition::Finding;
 use crate::policy::Problem;
 use crate::to_config::ToConfig;
 
-/// The most groups in a status. Clients can create more.
+/// The maximum number of consumer groups in a status. Clients can create more.
 const GROUPS_MAX: usize = 64;
 
 impl Declared for MqttStream {
@@ -34,7 +34,7 @@ impl Declared for MqttStream {
         Inputs { cluster: &self.spec.cluster_ref.name, ..Inputs::default() }
     }
 
-    /// An amount that can't be read becomes 0, which the check refuses.
+    /// A malformed quantity becomes 0, which fails validation.
     fn compile(&self, _: &mut SecretFiles, _: Find<'_>) -> Result<StreamRecord, Problem> {
         let spec = &self.spec;
         Ok(StreamRecord(StreamSpec {
@@ -96,7 +96,7 @@ impl Declared for MqttStream {
 /// A full stream that drops its oldest messages works as it should.
 fn stream_room(is_refusing: bool) -> Finding {
     if !is_refusing {
-        return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", "the stream takes new messages");
+        return Finding::new(QUEUE_HAS_ROOM, true, "HasRoom", "the stream accepts new messages");
     }
     let message = "the stream is full, and refuses its publishers: raise spec.retention.bytes, \
                    lower spec.retention.age, or set spec.whenFull to DropOldest";

@@ -1,4 +1,4 @@
-//! What a declared kind provides, and the table that knows it without its type. Pure.
+//! The trait for declared kinds, and their type-erased registry. Pure.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -54,21 +54,21 @@ pub trait Declared:
 {
     /// The record.
     type Record: records::Kind + Debug + PartialEq + Send + Sync;
-    /// Everything else that sets the kind apart.
+    /// The kind's static properties.
     const TRAITS: Traits;
 
     /// The objects that it refers to.
     fn inputs(&self) -> Inputs<'_>;
 
-    /// The object's record. `files` notes the entries of Secrets that it names.
+    /// Builds the object's record, and registers its Secret entries in `files`.
     ///
-    /// It runs in every pass, so costly work belongs to [`Self::check`].
+    /// This runs on every reconcile, so expensive work belongs in [`Self::check`].
     ///
     /// # Errors
-    /// A reference can't be followed.
+    /// A reference cannot be resolved.
     fn compile(&self, files: &mut SecretFiles, find: Find<'_>) -> Result<Self::Record, Problem>;
 
-    /// Checks a record after a change of it, or of the `others` that it asks for. Gives warnings.
+    /// Validates a record after it, or one of the `others` it reads, changes. Returns warnings.
     ///
     /// # Errors
     /// The field that must change.
@@ -77,26 +77,26 @@ pub trait Declared:
     /// Writes the counters of the `whole` cluster into a status.
     fn count(status: &mut Self::Status, whole: &Reported);
 
-    /// What the record holds at most, for a kind that keeps messages.
+    /// The record's maximum storage, for a kind that stores messages.
     fn room(_: &Self::Record) -> Room {
         Room::default()
     }
 }
 
-/// The facts about a kind that shared code asks for.
+/// The static properties of a kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Traits {
-    /// The feature level from which brokers run it.
+    /// The required feature level.
     pub level: u32,
-    /// The most objects of one cluster.
+    /// The maximum number of objects per cluster.
     pub objects_max: usize,
-    /// Whether it names objects of other kinds. It is then checked after them.
+    /// Whether it refers to objects of other kinds, and so is validated after them.
     pub names_others: bool,
-    /// Whether it keeps messages. Its deletion then loses data.
+    /// Whether it stores messages, which are lost on deletion.
     pub has_queue: bool,
     /// Whether it has a target, and so the condition `Connected`.
     pub connects: bool,
-    /// Whether its check compares it with its record in force. That is then read before a push replaces it.
+    /// Whether validation compares with the active record, which must then be read before a push.
     pub follows_record: bool,
     /// Derives a condition of its own from the brokers' merged reports.
     pub condition: fn(&Reported) -> Option<Finding>,
@@ -117,7 +117,7 @@ impl Traits {
     }
 }
 
-/// The declared kinds. Those that name others come last.
+/// The declared kinds. Kinds that refer to others come last.
 pub static DECLARED: LazyLock<Vec<Kind>> = LazyLock::new(|| {
     let mut kinds = Vec::from(each_declared!(K => Kind::of::<K>()));
     kinds.sort_by_key(|kind| kind.traits.names_others);
@@ -152,7 +152,7 @@ impl Kind {
         DECLARED.iter().find(|kind| kind.name() == name)
     }
 
-    /// The declared kind that makes this record.
+    /// The declared kind that produces this record.
     #[must_use]
     pub fn of_record(key: &RecordKey) -> Option<&'static Self> {
         DECLARED.iter().find(|kind| kind.record == key.kind_name())
@@ -182,7 +182,7 @@ pub trait AnyObject: Any + Debug + Send + Sync {
     fn cluster(&self) -> &str;
     /// Its metadata.
     fn metadata(&self) -> &ObjectMeta;
-    /// Its metadata, for a change.
+    /// Its mutable metadata.
     fn metadata_mut(&mut self) -> &mut ObjectMeta;
     /// Its status.
     fn status(&self) -> Option<Status>;
@@ -203,7 +203,7 @@ pub trait AnyObject: Any + Debug + Send + Sync {
         files: &mut SecretFiles,
         find: Find<'_>,
     ) -> Result<Box<dyn Unchecked>, Problem>;
-    /// The same object.
+    /// A cheap clone.
     fn share(&self) -> Object;
 
     /// Its name.
@@ -279,7 +279,7 @@ impl Clone for Object {
     }
 }
 
-/// A record of any declared kind, before its check.
+/// An unvalidated record of any declared kind.
 pub trait Unchecked: Any + Debug + Send + Sync {
     /// The record as the brokers store it, and warnings.
     ///

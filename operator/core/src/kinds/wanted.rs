@@ -1,4 +1,4 @@
-//! The records that a cluster's objects ask for, with their Secrets and ConfigMaps read. Pure.
+//! The desired records of a cluster's objects, with Secrets and ConfigMaps resolved. Pure.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use crate::backup::CLAIM_WITHIN;
 use crate::cluster::{self, SecretFiles, ValidatedCluster};
 use crate::policy::{Editor, Problem, ProblemReason};
 
-/// A Secret holds 1 MiB. The rest is for copies that only older records name.
+/// A Secret is limited to 1 MiB. The rest is reserved for copies that older records use.
 const COPIES_BYTES_MAX: usize = 768 << 10;
 
-/// A cluster's records before they are checked. It is cheap to make and to compare.
+/// A cluster's records before validation. Cheap to build and compare.
 #[derive(Debug, Default, PartialEq)]
 pub struct Wanted {
     pub(super) cluster_id: String,
@@ -30,9 +30,9 @@ pub struct Wanted {
     pub(super) unlisted: Vec<&'static str>,
     /// The highest feature level that the cluster's configuration allows.
     pub(super) level_max: Option<u32>,
-    /// What all drafts hold when they are full.
+    /// The storage that all drafts need at their limits.
     pub(super) room: Room,
-    /// What the brokers lack for that.
+    /// The brokers' capacity shortfall, if any.
     pub(super) shortage: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Draft {
     pub(super) editor: Editor,
     pub(super) names_others: bool,
     pub(super) record: Result<Box<dyn Unchecked>, Problem>,
-    /// The module that the record names.
+    /// The module that the record refers to.
     pub(super) module: Option<Module>,
 }
 

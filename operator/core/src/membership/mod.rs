@@ -1,18 +1,16 @@
-//! Who belongs to the brokers' consensus group, and the one step that brings it nearer to what is
-//! wanted. Pure.
+//! Plans Raft membership changes, one step at a time. Pure.
 //!
-//! [`next_step`] is asked again after every step and derives everything anew from what the brokers
-//! report; it remembers nothing. The rules it keeps:
+//! [`next_step`] is stateless: call it again after every step, with fresh broker statuses. Its
+//! invariants:
 //!
-//! - The cluster is founded once. After it is recorded that it was, an empty disk joins and never
-//!   founds, whatever else is lost.
-//! - Every wanted broker has a copy of the state; `voters` of them vote, the others follow.
-//! - A broker whose disk was lost comes back under a new node id: the old id leaves, then the new one
-//!   joins without a vote and catches up; it gets a vote if one is free.
-//! - A vote moves to a broker that has caught up before it is taken from one that is to go.
-//! - One change at a time, each only when the voters that are alive keep a majority before and
-//!   after it.
-//! - A broker of a foreign cluster is refused, and nothing else is done until it is gone.
+//! - The cluster is bootstrapped once. After that is recorded, a broker with an empty disk only
+//!   joins, whatever else is lost.
+//! - Every desired broker replicates the state. `voters` of them are voters, the rest learners.
+//! - A broker that lost its disk returns with a new node ID. The old ID is removed, then the new
+//!   one joins as a learner, catches up, and is promoted if a voter is needed.
+//! - A caught-up learner is promoted before a departing voter is demoted.
+//! - Changes happen one at a time, and only if the live voters form a quorum before and after.
+//! - A broker from another cluster is rejected, and blocks all other steps until it is gone.
 
 mod placement;
 mod planner;

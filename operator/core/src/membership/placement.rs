@@ -1,4 +1,4 @@
-//! Who is a member and who of them votes: the decision while a broker leads. Pure.
+//! Chooses the members and voters while the cluster has a leader. Pure.
 
 use broker_admin_api::{BrokerStatus, Member, PromoteRequest};
 use jiff::SignedDuration;
@@ -6,9 +6,8 @@ use jiff::SignedDuration;
 use super::planner::{View, majority, ordinal, wait};
 use super::step::{Step, WaitReason};
 
-/// How long a voter may be away before its vote goes to a learner that is there: longer than a
-/// restart, a new pod or a short fault of a Kubernetes node takes, as a vote that moves and moves
-/// back helps nobody.
+/// How long a voter may be down before a live learner replaces it. This exceeds a restart, a pod
+/// replacement or a brief node failure, to avoid needless membership changes.
 pub const VOTER_AWAY_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 const LOST_DISK: &str = "LostDisk";
@@ -16,13 +15,12 @@ const NOT_WANTED: &str = "NotWanted";
 const AWAY: &str = "Away";
 const TOO_MANY_VOTERS: &str = "TooManyVoters";
 
-/// There is a leader: its membership is the one that counts.
+/// The cluster according to the leader, whose membership is authoritative.
 ///
-/// Votes stay where they are. A vote becomes free when there are fewer voters than wanted, or its
-/// holder is to go or has been away for [`VOTER_AWAY_MAX`]; it goes to the learner of the lowest
-/// ordinal that has caught up, and only then is the old holder demoted. Of too many voters those
-/// that do not answer are demoted first, then the highest ordinals; the leader never. Who was
-/// demoted follows on and is not promoted for having come back.
+/// A voter is added only if there are too few, or one is departing or has been down for
+/// [`VOTER_AWAY_MAX`]. The caught-up learner with the lowest ordinal is promoted before the old
+/// voter is demoted. Surplus voters are demoted unreachable ones first, then by highest ordinal,
+/// but never the leader. A demoted voter remains a learner when it returns.
 pub(super) struct Led<'a> {
     view: View<'a>,
     leader: &'a BrokerStatus,
@@ -33,12 +31,12 @@ impl<'a> Led<'a> {
         Self { view, leader }
     }
 
-    /// The first of the acts that can be done now; else what the first of them waits for.
+    /// The first action that is possible now, or else the first reason to wait.
     pub(super) fn next_step(&self) -> Step {
         if !self.leader.raft.membership_settled {
             return wait(
                 WaitReason::MembershipUnsettled,
-                "the last change of the membership is not committed yet".to_owned(),
+                "the last membership change is not committed yet".to_owned(),
             );
         }
         let rules = [
@@ -67,12 +65,12 @@ impl<'a> Led<'a> {
         self.members().iter().filter(|member| member.voter)
     }
 
-    /// How many voters there shall be.
+    /// The desired number of voters.
     fn wanted_voters(&self) -> usize {
         usize::from(self.view.desired.voters).min(self.view.desired.brokers.len())
     }
 
-    /// Voters that shall keep their vote, if there are not too many of them.
+    /// The voters to keep, unless there are too many.
     fn staying(&self) -> impl Iterator<Item = &'a Member> {
         self.voters().filter(|voter| self.stays(voter))
     }
@@ -97,7 +95,7 @@ impl<'a> Led<'a> {
         Some(self.remove(lost, LOST_DISK))
     }
 
-    /// A free vote goes to a learner; one more voter than wanted at most.
+    /// Promotes a learner, exceeding the desired voter count by at most one.
     fn promote(&self) -> Option<Step> {
         let wanted = self.wanted_voters();
         if self.staying().count() >= wanted || self.voters().count() > wanted {
@@ -118,9 +116,9 @@ impl<'a> Led<'a> {
         })
     }
 
-    /// There are too many voters: who is to go first, the leader after it has handed over.
+    /// Demotes a surplus voter, departing ones first. A leader transfers leadership first.
     fn demote(&self) -> Option<Step> {
-        // Surplus votes stay until the upgrade: an older leader does not know the request.
+        // Surplus voters stay until the upgrade, because an older leader cannot demote.
         if self.voters().count() <= self.wanted_voters() || self.leader.is_of_first_version() {
             return None;
         }
@@ -164,7 +162,7 @@ impl<'a> Led<'a> {
         }
     }
 
-    /// One broker at a time is brought a copy of the state.
+    /// Adds learners one at a time.
     fn add_learner(&self) -> Option<Step> {
         let is_member = |name: &String| self.members().iter().any(|member| member.name == *name);
         let mut missing =
@@ -193,15 +191,14 @@ impl<'a> Led<'a> {
                     waiting.get_or_insert(message);
                 }
                 None => {
-                    waiting.get_or_insert(format!("broker {name} does not answer"));
+                    waiting.get_or_insert(format!("broker {name} is unreachable"));
                 }
             }
         }
         waiting.map(|message| wait(WaitReason::BrokerUnreachable, message))
     }
 
-    /// Who has no vote any more and is not wanted leaves, the highest ordinal first, when its
-    /// clients have been moved away.
+    /// Removes surplus learners once they are drained, highest ordinal first.
     fn remove_unwanted(&self) -> Option<Step> {
         let unwanted = self
             .members()
@@ -212,8 +209,10 @@ impl<'a> Led<'a> {
             self.view.status(&unwanted.name).filter(|status| status.node_id == unwanted.node_id);
         Some(match status {
             Some(status) if status.connections > 0 && status.drain.draining => {
-                let message =
-                    format!("{} clients are still at {}", status.connections, unwanted.name);
+                let message = format!(
+                    "{} clients are still connected to {}",
+                    status.connections, unwanted.name
+                );
                 wait(WaitReason::Draining, message)
             }
             Some(status) if status.connections > 0 => Step::Drain { broker: unwanted.name.clone() },
@@ -221,11 +220,11 @@ impl<'a> Led<'a> {
         })
     }
 
-    /// A vote that nobody can have yet.
+    /// Waits if a voter is needed but no learner can be promoted yet.
     fn missing_vote(&self) -> Option<Step> {
         if let Some(unwanted) = self.voters().find(|voter| !self.view.is_wanted(&voter.name)) {
             let message = format!(
-                "{} keeps its vote until another broker has caught up and can have it",
+                "{} remains a voter until another broker has caught up and can replace it",
                 unwanted.name
             );
             return Some(wait(WaitReason::NoSuccessor, message));
@@ -239,21 +238,21 @@ impl<'a> Led<'a> {
     fn catching_up(&self, learner: &Member) -> Step {
         let name = &learner.name;
         let message = match self.lag(learner) {
-            _ if !self.view.is_alive(learner) => format!("broker {name} does not answer"),
+            _ if !self.view.is_alive(learner) => format!("broker {name} is unreachable"),
             Some(lag) => format!("broker {name} lags {lag} log entries behind"),
             None => format!("broker {name} has no log entry yet"),
         };
         wait(WaitReason::LearnerCatchingUp, message)
     }
 
-    /// Wanted members without a vote, by ordinal.
+    /// The desired members that are learners, by ordinal.
     fn learners(&self) -> impl Iterator<Item = &'a Member> {
         let members = self.members();
         let names = self.view.desired.brokers.iter();
         names.filter_map(|name| members.iter().find(|member| member.name == *name && !member.voter))
     }
 
-    /// By how many entries a member's log is behind; `None`: nothing of it is known.
+    /// A member's replication lag in log entries; `None` if unknown.
     fn lag(&self, member: &Member) -> Option<u64> {
         let last = self.leader.raft.last_log_index.unwrap_or(0);
         member.matched_index.map(|matched| last.saturating_sub(matched))
@@ -273,7 +272,7 @@ impl<'a> Led<'a> {
         self.voters().filter(|voter| self.view.is_alive(voter)).count()
     }
 
-    /// Whether a majority is alive now, and `alive_after` of the voters are one after `change`.
+    /// Whether there is a quorum now, and `alive_after` voters form one after `change`.
     fn has_quorum_with(&self, change: isize, alive_after: usize) -> bool {
         let voters = self.voters().count();
         self.alive_voters() >= majority(voters)
@@ -282,7 +281,7 @@ impl<'a> Led<'a> {
 
     fn quorum_at_risk(&self, act: &str) -> Step {
         let message = format!(
-            "{act} would leave no majority: {} of {} voters answer",
+            "{act} would leave no quorum: {} of {} voters are reachable",
             self.alive_voters(),
             self.voters().count()
         );

@@ -1,15 +1,14 @@
-//! The decision: from what is wanted and what the brokers report to one step. Pure.
+//! Derives the next membership step from the desired state and the brokers' statuses. Pure.
 
 use broker_admin_api::{BrokerState, BrokerStatus, Member, Role};
 
 use super::placement::Led;
 use super::step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
 
-/// The next step towards every wanted broker, and nobody else, being a member, and as many of them
-/// as wanted having a vote.
+/// The next step towards the desired members and voter count.
 ///
-/// Give it every broker that runs or should run, wanted or not, with a fresh status; do what it
-/// says, record a founding before anything else, and ask again.
+/// Pass a fresh status for every current or desired broker. Execute the step, record a bootstrap
+/// before anything else, and call this again.
 #[must_use]
 pub fn next_step(desired: &Desired, observed: &[ObservedBroker]) -> Step {
     let view = View { desired, observed };
@@ -51,15 +50,15 @@ impl<'a> View<'a> {
         Some(Step::Refuse {
             reason: RefuseReason::ClusterIdMismatch,
             message: format!(
-                "broker {} belongs to cluster {}, this one is {}; give it an empty volume, or the \
-                 one that was its own",
+                "broker {} belongs to cluster {}, this one is {}; give it an empty volume, or its \
+                 original volume",
                 foreign.name, foreign.cluster_id, self.desired.cluster_id
             ),
         })
     }
 
-    /// Founding needs an answer from most of the wanted brokers: if an earlier cluster still had
-    /// a majority alive, one of its members would be among them.
+    /// Bootstrap requires a reachable majority of the desired brokers. If an earlier cluster still
+    /// had a quorum, that majority would include one of its members.
     fn found(&self) -> Step {
         let wanted = &self.desired.brokers;
         let empty: Vec<&BrokerStatus> = wanted
@@ -68,7 +67,7 @@ impl<'a> View<'a> {
             .filter(|status| status.state == BrokerState::Uninitialised)
             .collect();
         let starting = || {
-            let message = format!("{} of {} brokers answer", empty.len(), wanted.len());
+            let message = format!("{} of {} brokers are reachable", empty.len(), wanted.len());
             wait(WaitReason::BrokersStarting, message)
         };
         match wanted.first().and_then(|name| self.status(name)) {
@@ -76,7 +75,7 @@ impl<'a> View<'a> {
             Some(first) if self.desired.awaits_backup => wait(
                 WaitReason::BackupAwaited,
                 format!(
-                    "spec.foundedFrom asks for a backup: restore one into {}, or set it to New",
+                    "spec.foundedFrom requires a backup: restore one into {}, or set it to New",
                     first.name
                 ),
             ),
@@ -85,14 +84,14 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The broker that leads, of several (one does not know yet) the one of the highest term.
+    /// The leader. If a stale leader also reports that role, the highest term wins.
     fn leader(&self) -> Option<&'a BrokerStatus> {
         self.statuses()
             .filter(|status| status.raft.role == Role::Leader)
             .max_by_key(|status| status.raft.term)
     }
 
-    /// Nobody leads: wait for an election, unless the disks that would be needed are gone.
+    /// Waits for an election, unless too many voters have lost their disks.
     fn without_leader(&self) -> Step {
         let newest = self
             .statuses()
@@ -103,7 +102,7 @@ impl<'a> View<'a> {
             if self.desired.brokers.iter().all(is_empty) {
                 return quorum_lost("no broker holds the cluster's data any more");
             }
-            return wait(WaitReason::NoLeader, "no broker that holds data answers".to_owned());
+            return wait(WaitReason::NoLeader, "no broker with Raft state is reachable".to_owned());
         };
         let voters: Vec<&Member> = newest.raft.members.iter().filter(|m| m.voter).collect();
         let lost = voters.iter().filter(|voter| self.has_lost_disk(voter)).count();
@@ -113,11 +112,11 @@ impl<'a> View<'a> {
         let alive = voters.iter().filter(|voter| self.is_alive(voter)).count();
         wait(
             WaitReason::NoLeader,
-            format!("no broker leads; {alive} of {} voters answer", voters.len()),
+            format!("there is no Raft leader; {alive} of {} voters are reachable", voters.len()),
         )
     }
 
-    /// Whether the broker of this name runs under another identity than the member.
+    /// Whether the broker with the member's name now has a different node ID.
     pub(super) fn has_lost_disk(&self, member: &Member) -> bool {
         self.status(&member.name).is_some_and(|status| status.node_id != member.node_id)
     }
@@ -143,12 +142,12 @@ fn quorum_lost(what: &str) -> Step {
     Step::Refuse { reason: RefuseReason::QuorumLost, message }
 }
 
-/// The number that ends a broker's name.
+/// The ordinal suffix of a broker's name.
 pub(super) fn ordinal(name: &str) -> Option<u32> {
     name.rsplit('-').next().and_then(|text| text.parse().ok())
 }
 
-/// How many of `voters` are more than half.
+/// The quorum size for `voters`.
 pub(crate) fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }

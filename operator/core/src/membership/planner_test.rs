@@ -1,4 +1,4 @@
-//! The membership planner, case by case.
+//! Unit tests of the membership planner.
 
 use broker_admin_api::NodeId;
 
@@ -293,7 +293,7 @@ fn a_vote_that_nobody_can_have_yet_stays_where_it_is() {
     cluster.brokers[2].is_up = false;
     let next = next_step(&scaled(&cluster, 3), &cluster.observe());
     assert_eq!(wait_reason(&next), WaitReason::NoSuccessor);
-    assert!(format!("{next:?}").contains("b-3 keeps its vote"), "{next:?}");
+    assert!(format!("{next:?}").contains("b-3 remains a voter"), "{next:?}");
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn a_broker_that_is_to_go_moves_its_clients_first() {
     }
     let next = next_step(&wanted, &cluster.observe());
     assert_eq!(wait_reason(&next), WaitReason::Draining);
-    assert!(format!("{next:?}").contains("7 clients are still at b-3"), "{next:?}");
+    assert!(format!("{next:?}").contains("7 clients are still connected to b-3"), "{next:?}");
     cluster.brokers[3].connections = 0;
     assert_eq!(run(&mut cluster, &wanted), ["Remove b-3"]);
 }

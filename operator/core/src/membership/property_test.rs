@@ -1,6 +1,6 @@
-//! The membership planner against clusters that fail in every order and are scaled meanwhile: a
-//! majority of voters never goes by its doing ([`SimulatedCluster::take`] checks), the cluster is
-//! founded once, and when the faults end it arrives, without undoing a step of its own.
+//! Property tests of the membership planner under random failures and scaling. It never breaks the
+//! quorum ([`SimulatedCluster::take`] checks), bootstraps once, and converges after the faults stop
+//! without undoing its own steps.
 
 use jiff::SignedDuration;
 use proptest::prelude::*;

@@ -1,13 +1,13 @@
-//! How many brokers run while their number is being changed. Pure.
+//! The replica count during scaling. Pure.
 
 use broker_admin_api::{BrokerStatus, Role};
 
 use crate::cluster::ValidatedCluster;
 
-/// How many brokers there shall be now, of which `running` are there.
+/// The replica count to apply now, given `running` brokers.
 ///
-/// It grows at once. It shrinks only to above the highest broker that is still a member, and not
-/// at all while no leader says who is one, or the cluster is not founded.
+/// Scaling up is immediate. Scaling down keeps the highest ordinal that is still a member, and
+/// waits while there is no leader or the cluster is not bootstrapped.
 #[must_use]
 pub fn brokers_now<'a>(
     cluster: &ValidatedCluster,

@@ -1,4 +1,4 @@
-//! A cluster that exists only in memory: brokers with disks, a membership, elections. For tests.
+//! A simulated Raft cluster for tests, with disks, membership and elections.
 
 use broker_admin_api::{
     BrokerState, BrokerStatus, CertificateStatus, DrainRequest, DrainStatus, Member, NodeId,
@@ -41,7 +41,7 @@ impl SimulatedBroker {
     }
 }
 
-/// The brokers and what their group has committed.
+/// The brokers and their committed Raft state.
 #[derive(Debug, Clone)]
 pub(crate) struct SimulatedCluster {
     pub(crate) brokers: Vec<SimulatedBroker>,
@@ -72,7 +72,7 @@ impl SimulatedCluster {
         cluster
     }
 
-    /// As [`SimulatedCluster::new`], founded, every broker with its vote.
+    /// As [`SimulatedCluster::new`], but bootstrapped and with every broker a voter.
     pub(crate) fn formed(count: usize) -> Self {
         let mut cluster = Self::new(count);
         for broker in &mut cluster.brokers {
@@ -102,7 +102,7 @@ impl SimulatedCluster {
         self.brokers.iter().map(|broker| broker.name.clone()).collect()
     }
 
-    /// The broker comes back with an empty disk, so under a new identity.
+    /// Restarts the broker with an empty disk, and so with a new node ID.
     pub(crate) fn lose_disk(&mut self, index: usize) {
         let node_id = self.fresh_node_id();
         let broker = &mut self.brokers[index];
@@ -150,7 +150,7 @@ impl SimulatedCluster {
         self.leader = leader;
     }
 
-    /// Replication: everyone who is up and a member has the whole log.
+    /// Replicates the whole log to every live member.
     pub(crate) fn replicate(&mut self) {
         if self.leader.is_none() {
             return;
@@ -163,7 +163,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Does what the planner says. Panics when a rule is broken.
+    /// Executes a step. Panics if it violates an invariant.
     pub(crate) fn take(&mut self, step: &Step) {
         let had_quorum = self.has_quorum();
         match step {

@@ -1,121 +1,120 @@
-//! What the membership planner is told and what it answers. Pure.
+//! The input and output types of the membership planner. Pure.
 
 use broker_admin_api::{BrokerStatus, NodeId};
 use jiff::SignedDuration;
 
-/// What is wanted.
+/// The desired membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Desired {
-    /// The cluster's identity, as issued once.
+    /// The cluster ID.
     pub cluster_id: String,
-    /// The brokers' names by ordinal; all of them shall have a copy of the state.
+    /// The names of the desired members, by ordinal.
     pub brokers: Vec<String>,
-    /// How many of them shall have a vote: an odd number.
+    /// The desired number of voters, which is odd.
     pub voters: u16,
-    /// Whether it is recorded that the cluster was founded.
+    /// Whether the bootstrap has been recorded.
     pub is_founded: bool,
-    /// Whether it shall be founded from a backup, by a person, and not anew.
+    /// Whether the cluster is to be bootstrapped from a backup rather than empty.
     pub awaits_backup: bool,
 }
 
-/// A broker that should run, and what it said of itself.
+/// A broker and its reported status.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ObservedBroker {
-    /// The name under which it was asked.
+    /// The name under which it was queried.
     pub name: String,
-    /// Its status, or why there is none, in words.
+    /// Its status, or the request error.
     pub status: Result<BrokerStatus, String>,
-    /// For how long the platform has known it not to be ready; zero when it is, or when that isn't
-    /// known.
+    /// How long the platform has reported it unready; zero if it is ready or this is unknown.
     pub unready_for: SignedDuration,
 }
 
-/// The next act, at most one.
+/// The next membership step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Found the cluster on this broker.
+    /// Bootstrap the cluster on this broker.
     Bootstrap {
-        /// The founding broker.
+        /// The broker to bootstrap.
         broker: String,
-        /// Its identity.
+        /// Its node ID.
         node_id: NodeId,
     },
-    /// Brokers report a membership though no founding is recorded: record it.
+    /// Record the bootstrap, because brokers already report a membership.
     RecordFounded,
-    /// Add a broker without a vote.
+    /// Add a broker as a learner.
     AddLearner {
-        /// Who is asked: the leader.
+        /// The leader, which receives the request.
         leader: String,
         /// The broker to add.
         broker: String,
-        /// Its identity.
+        /// Its node ID.
         node_id: NodeId,
-        /// The membership that this was planned on.
+        /// The log index of the membership that the step is based on.
         expected_membership_log_index: Option<u64>,
     },
-    /// Give a learner its vote.
+    /// Promote a learner to voter.
     Promote {
-        /// Who is asked: the leader.
+        /// The leader, which receives the request.
         leader: String,
         /// The learner.
         broker: String,
-        /// Its identity.
+        /// Its node ID.
         node_id: NodeId,
-        /// The membership that this was planned on.
+        /// The log index of the membership that the step is based on.
         expected_membership_log_index: Option<u64>,
     },
-    /// Take a voter's vote; it goes on following.
+    /// Demote a voter to learner.
     Demote {
-        /// Who is asked: the leader.
+        /// The leader, which receives the request.
         leader: String,
         /// The voter.
         broker: String,
-        /// Its identity.
+        /// Its node ID.
         node_id: NodeId,
-        /// Why: there are more voters than wanted, or it has been away for too long.
+        /// The cause: too many voters, or this one has been down for too long.
         reason: &'static str,
-        /// The membership that this was planned on.
+        /// The log index of the membership that the step is based on.
         expected_membership_log_index: Option<u64>,
     },
-    /// Have a broker that is to go move its clients to the others.
+    /// Drain the clients of a departing broker.
     Drain {
         /// The broker.
         broker: String,
     },
-    /// Hand leadership over, so that the leader can be removed.
+    /// Transfer leadership, so that the leader can be removed.
     TransferLeadership {
-        /// Who is asked: the leader.
+        /// The leader, which receives the request.
         leader: String,
-        /// Who shall lead.
+        /// The new leader.
         to: NodeId,
     },
-    /// Take a member out.
+    /// Remove a member.
     Remove {
-        /// Who is asked: the leader.
+        /// The leader, which receives the request.
         leader: String,
         /// The member's name.
         broker: String,
-        /// Its identity.
+        /// Its node ID.
         node_id: NodeId,
-        /// Why: a lost disk, or a broker that is not wanted any more.
+        /// The cause: a lost disk or a scale-down.
         reason: &'static str,
-        /// The membership that this was planned on.
+        /// The log index of the membership that the step is based on.
         expected_membership_log_index: Option<u64>,
     },
     /// Nothing can be done now.
     Wait {
-        /// Why, as one word.
+        /// The condition reason.
         reason: WaitReason,
-        /// What is waited for, in words.
+        /// The condition message.
         message: String,
     },
-    /// Every wanted broker is a member, as many as wanted vote, and nobody else is a member.
+    /// The members and the voter count match the desired state.
     Aligned,
-    /// Nothing will be done until a person has acted.
+    /// Manual intervention is required.
     Refuse {
-        /// Why, as one word.
+        /// The condition reason.
         reason: RefuseReason,
-        /// What to do, in words.
+        /// The condition message, with the remedy.
         message: String,
     },
 }
@@ -123,30 +122,30 @@ pub enum Step {
 /// Why the planner waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum WaitReason {
-    /// Too few brokers answer for the founding.
+    /// Too few brokers are reachable to bootstrap.
     BrokersStarting,
-    /// No broker leads.
+    /// There is no leader.
     NoLeader,
-    /// A change of the membership is not settled yet.
+    /// A membership change is not committed yet.
     MembershipUnsettled,
     /// A learner has not caught up.
     LearnerCatchingUp,
-    /// A wanted broker that is not a member does not answer, or has no link to the leader.
+    /// A joining broker is unreachable, or has no link to the leader.
     BrokerUnreachable,
-    /// The change would leave no majority of voters alive.
+    /// The change would leave no quorum.
     QuorumAtRisk,
-    /// A broker that is to go still has clients.
+    /// A departing broker still has clients.
     Draining,
-    /// A broker that is to go has a vote, and nobody can have it yet.
+    /// No learner can replace a departing voter yet.
     NoSuccessor,
-    /// The cluster is to be founded from a backup.
+    /// The cluster is to be bootstrapped from a backup.
     BackupAwaited,
     /// The bootstrap waits until the PersistentVolumeClaims retain the cluster ID and the CAs.
     VolumesPending,
 }
 
 impl WaitReason {
-    /// The reason as conditions, Events and metrics name it.
+    /// The reason for conditions, Events and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -164,7 +163,7 @@ impl WaitReason {
     }
 }
 
-/// Why the planner refuses to go on.
+/// Why the planner cannot continue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RefuseReason {
     /// A broker belongs to another cluster.
@@ -174,7 +173,7 @@ pub enum RefuseReason {
 }
 
 impl RefuseReason {
-    /// The reason as conditions, Events and metrics name it.
+    /// The reason for conditions, Events and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -185,7 +184,7 @@ impl RefuseReason {
 }
 
 impl Step {
-    /// The step as plans, Events and metrics name it.
+    /// The step's name in plans, Events and metrics.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -203,7 +202,7 @@ impl Step {
         }
     }
 
-    /// Whether a broker is asked to do something.
+    /// Whether the step sends a request to a broker.
     #[must_use]
     pub fn is_act(&self) -> bool {
         matches!(

@@ -31,7 +31,7 @@ pub(super) struct Variable {
     pub(super) name: &'static str,
     pub(super) series: &'static str,
     pub(super) label: &'static str,
-    /// Takes a part of each value; empty for the whole.
+    /// Extracts a part of each value; empty for the whole value.
     pub(super) regex: &'static str,
 }
 

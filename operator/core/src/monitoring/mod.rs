@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 pub use objects::{CustomObject, Installed, Names, Objects, Situation, build, dashboard_owner};
 
-/// The address of `docs/reference/alerts.md`, unless the operator is given another.
+/// The default URL of `docs/reference/alerts.md`.
 pub const RUNBOOK_URL: &str = "docs/reference/alerts.md";
 
 /// The operator's settings for the monitoring of all its clusters.
@@ -36,8 +36,8 @@ pub fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-/// Names and contents of the files in the chart's folder `monitoring`. The chart fills in the
-/// placeholders of the alerts.
+/// Names and contents of the files in the chart's `monitoring` directory. The chart fills in the
+/// alerts' placeholders.
 #[must_use]
 pub fn chart_files() -> Vec<(String, String)> {
     let all = dashboards::OF_CLUSTERS.iter().chain([&dashboards::OPERATOR]);

@@ -24,7 +24,7 @@ const SIDECAR_LABEL: &str = "grafana_dashboard";
 /// The values of [`NAME_LABEL`] on the pods that the Prometheus operator runs.
 const SCRAPERS: [&str; 2] = ["prometheus", "prometheus-agent"];
 
-/// The kinds of the Prometheus operator that the API server knows.
+/// The Prometheus operator CRDs that are installed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Installed {
     /// PodMonitor.
@@ -33,12 +33,12 @@ pub struct Installed {
     pub rules: bool,
 }
 
-/// The facts that a cluster's objects depend on, beside its validated spec.
+/// The inputs for a cluster's monitoring objects, other than its validated spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Situation {
     /// `spec.monitoring`.
     pub spec: Monitoring,
-    /// The kinds that can be made.
+    /// The installed CRDs.
     pub installed: Installed,
     /// Whether the cluster has ever had a quorum.
     pub is_founded: bool,
@@ -86,7 +86,7 @@ pub struct CustomObject {
 pub struct Objects {
     /// Admits Prometheus to the brokers.
     pub network_policy: Option<NetworkPolicy>,
-    /// Has Prometheus scrape them.
+    /// Configures Prometheus to scrape the brokers.
     pub pod_monitor: Option<CustomObject>,
     /// The alerts.
     pub rule: Option<CustomObject>,
@@ -94,7 +94,7 @@ pub struct Objects {
     pub dashboards: Option<ConfigMap>,
 }
 
-/// The cluster that owns the dashboards of all: the oldest one that wants dashboards.
+/// The owner of the shared dashboards: the oldest cluster that enables dashboards.
 pub fn dashboard_owner<'a>(
     clusters: impl IntoIterator<Item = &'a MqttCluster>,
 ) -> Option<&'a MqttCluster> {
@@ -143,7 +143,7 @@ pub fn build(cluster: &ValidatedCluster, situation: &Situation, settings: &Setti
     }
 }
 
-/// Prometheus gets the public root certificate and no key. It has a role only by the token of the spec.
+/// Prometheus gets the root certificate and no key. Only the spec's token grants it a role.
 fn pod_monitor(cluster: &ValidatedCluster) -> Value {
     let mut spec = json!({
         "selector": {"matchLabels": cluster.names.selector_labels()},

@@ -4,7 +4,7 @@
 
 use super::dashboards::{Dashboard, Panel, Variable};
 
-/// The dashboards about clusters: the whole, one broker, clients and rights, rules and bridges.
+/// The cluster dashboards: overview, single broker, clients and access control, integrations.
 pub const OF_CLUSTERS: [Dashboard; 4] = [CLUSTER, BROKER, CLIENTS, INTEGRATIONS];
 
 const NAMESPACES: Variable =
@@ -144,7 +144,7 @@ const BROKER: Dashboard = Dashboard {
             r#"mqtt_broker_queued{$here,unit="messages"}"#,
         ),
         Panel(
-            "Publishers held back",
+            "Publishers under backpressure",
             "ops",
             "{{reason}}",
             "rate(mqtt_broker_publishers_held_back_total{$here}[$rate])",
@@ -157,7 +157,7 @@ const BROKER: Dashboard = Dashboard {
             "histogram_quantile(0.99, rate(mqtt_broker_log_sync_seconds_bucket{$here}[$rate]))",
         ),
         Panel(
-            "Longest turn of the cluster thread",
+            "Longest cluster thread iteration",
             "s",
             "turn",
             "histogram_quantile(1, rate(mqtt_broker_cluster_turn_seconds_bucket{$here}[$rate]))",
@@ -173,12 +173,12 @@ const BROKER: Dashboard = Dashboard {
 
 const CLIENTS: Dashboard = Dashboard {
     name: "clients",
-    title: "Clients and rights",
+    title: "Clients and access control",
     variables: &[NAMESPACES, CLUSTERS],
     selector: ALL_BROKERS,
     stats: &[
         Panel("Sessions", "short", "", "max(mqtt_broker_cluster_sessions{$here})"),
-        Panel("Durable sessions", "short", "", "max(mqtt_broker_durable_sessions{$here})"),
+        Panel("Persistent sessions", "short", "", "max(mqtt_broker_durable_sessions{$here})"),
         Panel("Subscriptions", "short", "", "max(mqtt_broker_cluster_subscriptions{$here})"),
         Panel("Users", "short", "", r#"max(mqtt_broker_policy_records{$here,kind="clients"})"#),
         Panel(
@@ -187,7 +187,7 @@ const CLIENTS: Dashboard = Dashboard {
             "{{revision}}",
             "count by (revision) (mqtt_broker_policy_info{$here})",
         ),
-        Panel("Brokers with old rights", "none", "", "sum(mqtt_broker_policy_behind{$here})"),
+        Panel("Brokers with outdated ACLs", "none", "", "sum(mqtt_broker_policy_behind{$here})"),
     ],
     graphs: &[
         Panel("Clients", "short", "{{pod}}", "mqtt_broker_clients_connected{$here}"),
@@ -300,7 +300,7 @@ pub const OPERATOR: Dashboard = Dashboard {
         ),
         Panel("Objects", "short", "{{kind}}", "sum by (kind) (mqtt_operator_objects{$here})"),
         Panel(
-            "Time to enforce rights, 99th percentile",
+            "Time to enforce ACLs, 99th percentile",
             "s",
             "push",
             "histogram_quantile(0.99, sum by (le) \
@@ -328,7 +328,7 @@ const INTEGRATIONS: Dashboard = Dashboard {
             "sum(1 - min by (kind, name) (mqtt_broker_integration_up{$here}))",
         ),
         Panel(
-            "Waiting messages",
+            "Queued messages",
             "short",
             "",
             "sum(max by (kind, name) (mqtt_broker_integration_queue_messages{$here}))",
@@ -354,7 +354,7 @@ const INTEGRATIONS: Dashboard = Dashboard {
             "sum by (kind, name) (rate(mqtt_broker_integration_delivered_total{$here}[$rate]))",
         ),
         Panel(
-            "Refused for good",
+            "Permanently rejected",
             "mps",
             "{{kind}} {{name}}",
             "sum by (kind, name) (rate(mqtt_broker_integration_failed_total{$here}[$rate]))",
@@ -374,7 +374,7 @@ const INTEGRATIONS: Dashboard = Dashboard {
              / mqtt_broker_integration_queue_bytes_max{$here})",
         ),
         Panel(
-            "Oldest waiting message",
+            "Oldest queued message",
             "s",
             "{{kind}} {{name}}",
             "max by (kind, name) (mqtt_broker_integration_queue_oldest_age_seconds{$here})",
@@ -398,20 +398,20 @@ const INTEGRATIONS: Dashboard = Dashboard {
             "min by (kind, name) (mqtt_broker_integration_up{$here})",
         ),
         Panel(
-            "Streams: use of retention",
+            "Stream retention usage",
             "percentunit",
             "{{stream}}",
             "max by (stream) (mqtt_broker_stream_bytes{$here} \
              / mqtt_broker_stream_bytes_max{$here})",
         ),
         Panel(
-            "Streams: lag of groups",
+            "Consumer group lag, in messages",
             "short",
             "{{stream}} {{group}}",
             "max by (stream, group) (mqtt_broker_stream_group_lag_messages{$here})",
         ),
         Panel(
-            "Streams: lag in time",
+            "Consumer group lag, in time",
             "s",
             "{{stream}} {{group}}",
             "max by (stream, group) (mqtt_broker_stream_group_lag_seconds{$here})",

@@ -1,12 +1,12 @@
-//! The rules of one MqttAcl as the ACLs of its role. Pure.
+//! Compiles the rules of one MqttAcl into the ACL entries of its role. Pure.
 //!
-//! - Each ACL about subscriptions has a copy below `$share/+/`, because Mosquitto and brokers before
-//!   0.3.0 match a filter with its `$share/<group>/`. Newer brokers
-//!   [skip the copies](broker_policy::Role::evaluated_acls). A copy can't be a literal, so a literal
-//!   Allow with wildcards has none, and that of a Deny also covers narrower filters.
-//! - Dynamic security asks literals before all patterns. A literal without wildcards is therefore
-//!   written as a pattern, which covers nothing but itself; only literals with wildcards stay, and
-//!   those that a pattern comes before are dropped. They speak of the very filter.
+//! - Each subscription ACL has a copy below `$share/+/`, because Mosquitto and brokers before 0.3.0
+//!   match a filter with its `$share/<group>/`. Newer brokers [skip the
+//!   copies](broker_policy::Role::evaluated_acls). A copy cannot be a literal, so a literal Allow
+//!   with wildcards has none, and the copy of a Deny also covers narrower filters.
+//! - Dynamic security evaluates literals before all patterns. A literal without wildcards is
+//!   therefore written as a pattern, which matches only itself. Literals with wildcards match that
+//!   exact filter, and are dropped if an earlier pattern shadows them.
 
 use std::collections::HashSet;
 
@@ -17,14 +17,13 @@ use operator_api::acl::{RuleAction, TopicMatch};
 use super::check::has_name_level;
 use super::rule::ValidRule;
 
-/// A Deny stands just above an Allow of the same priority; both stay within dynsec's limits.
+/// A Deny ranks just above an Allow of the same priority; both stay within dynsec's limits.
 fn entry_priority(rule: &ValidRule<'_>) -> i32 {
     let limit = broker_policy::record::PRIORITY_LIMIT / 2 - 1;
     rule.priority.clamp(-limit, limit) * 2 + i32::from(!rule.allows())
 }
 
-/// The ACLs of these rules, which are in evaluation order; of those with one type and one topic
-/// the first stays.
+/// The ACL entries for rules in evaluation order. Only the first per type and topic is kept.
 pub(super) fn acl_entries(rules: &[ValidRule<'_>]) -> Vec<Acl> {
     let mut entries = Entries::default();
     for rule in rules {
@@ -74,8 +73,8 @@ impl Entries {
         }
     }
 
-    /// Whether a pattern of a rule before this one decides over the literal filter. One with names
-    /// may or may not: then an Allow gives way to a Deny, and a Deny stays.
+    /// Whether an earlier rule's pattern shadows the literal filter. With placeholders this is
+    /// uncertain: an Allow then yields to a Deny, and a Deny is kept.
     fn is_decided_before(&self, rule: &ValidRule<'_>, pattern: AclType, topic: &str) -> bool {
         self.acls.iter().filter(|acl| acl.acl_type == pattern).any(|acl| {
             if has_name_level(&acl.topic) {
@@ -92,7 +91,7 @@ pub(super) fn shared(topic: &str) -> String {
     format!("$share/+/{topic}")
 }
 
-/// The filter up to its first level that stands for a name, open from there.
+/// The filter with `#` in place of its first placeholder and all later levels.
 fn before_names(topic: &str) -> String {
     let levels = topic.split('/').take_while(|level| *level != "%u" && *level != "%c");
     levels.chain(["#"]).collect::<Vec<_>>().join("/")

@@ -10,7 +10,7 @@ use super::subjects::{Directory, Subjects};
 pub(super) const ROLE: &str = "k8s:dynamic-security";
 /// The field that names the administrators.
 pub(super) const FIELD: &str = "spec.policy.dynamicSecurityAdministrators";
-/// The role is asked before every MqttAcl.
+/// The role is evaluated before every MqttAcl.
 pub(super) const PRIORITY: i32 = 1001;
 
 /// The administrators; `None` if there is no such role.

@@ -1,5 +1,5 @@
-//! Checks of names and topics, each with the sentence that says what to change. They repeat what
-//! the schemas say, for objects that were stored before or beside them. Pure.
+//! Validates names and topics. The checks repeat the CRD schemas, for objects that were stored
+//! without that validation. Pure.
 
 use broker_policy::placeholder::{Mistake, foreign};
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
@@ -12,11 +12,11 @@ const USERNAME_MAX: usize = 128;
 const CLIENT_ID_MAX: usize = 256;
 /// Longest group name, in characters.
 const GROUP_MAX: usize = 63;
-/// Longest name of a group from a source of identity, in characters.
+/// Longest group name from an identity provider, in characters.
 const OUTSIDE_GROUP_MAX: usize = 256;
-/// Usernames that begin so are the system's own.
+/// Reserved username prefixes.
 const RESERVED_USERNAMES: [&str; 2] = ["dunlin:", "$"];
-/// First levels that the broker keeps for itself, and `$share`, which is added here.
+/// First topic levels that are reserved for the broker.
 const RESERVED_LEVELS: [&str; 2] = ["$SYS", "$CONTROL"];
 
 /// Checks a username.
@@ -28,17 +28,16 @@ pub fn check_username(username: &str) -> Result<(), String> {
     check_characters("username", username)?;
     if has_wildcard(username) {
         return Err(format!(
-            "username {username:?} holds + or #, which are wildcards where a rule says %u; choose \
-             another"
+            "username {username:?} contains + or #, which would be wildcards in a rule with %u; \
+             choose another"
         ));
     }
     if username.bytes().all(|byte| byte == b'/') {
-        return Err(format!("username {username:?} is nothing but `/`; choose another"));
+        return Err(format!("username {username:?} consists only of `/`; choose another"));
     }
     if RESERVED_USERNAMES.iter().any(|prefix| username.starts_with(prefix)) {
         return Err(format!(
-            "usernames that start with dunlin: or $ are the system's own; choose another than \
-             {username:?}"
+            "usernames that start with dunlin: or $ are reserved; rename {username:?}"
         ));
     }
     Ok(())
@@ -49,13 +48,13 @@ pub fn check_username(username: &str) -> Result<(), String> {
 /// # Errors
 /// A sentence that says what to change.
 pub fn check_client_id(client_id: &str) -> Result<(), String> {
-    check_length("client id", client_id, CLIENT_ID_MAX)?;
-    check_characters("client id", client_id)?;
+    check_length("client ID", client_id, CLIENT_ID_MAX)?;
+    check_characters("client ID", client_id)?;
     let literal = client_id.strip_suffix('*').unwrap_or(client_id);
     if literal.contains('*') {
         return Err(format!(
-            "in client id {client_id:?} a * stands before the end; only the last character may be \
-             one, for any continuation"
+            "client ID {client_id:?} has a * before its end; * matches any suffix and must be the \
+             last character"
         ));
     }
     Ok(())
@@ -81,14 +80,13 @@ pub fn check_group(group: &str) -> Result<(), String> {
     check_outside_group(group)
 }
 
-/// Checks the name of a group that may come from a source of identity, such as `Domain Users`.
+/// Checks a group name that may come from an identity provider, such as `Domain Users`.
 pub(crate) fn check_outside_group(group: &str) -> Result<(), String> {
     check_length("group", group, OUTSIDE_GROUP_MAX)?;
     check_characters("group", group)?;
     if group.starts_with(ROLE_PREFIX) {
         return Err(format!(
-            "groups that start with {ROLE_PREFIX} are the operator's own; choose another than \
-             {group:?}"
+            "groups that start with {ROLE_PREFIX} are reserved for the operator; rename {group:?}"
         ));
     }
     Ok(())
@@ -104,14 +102,14 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
     let first = topic.split('/').next().unwrap_or_default();
     if RESERVED_LEVELS.iter().any(|reserved| first.starts_with(reserved)) {
         return Err(format!(
-            "{topic:?}: topics below $SYS and $CONTROL can't be granted here, they are the broker's \
-             own; remove it"
+            "{topic:?}: topics below $SYS and $CONTROL are reserved for the broker and cannot be \
+             granted here; remove it"
         ));
     }
     if first == "$share" {
         return Err(format!(
-            "{topic:?}: write the topic without $share/<group>/; who may subscribe to a filter may \
-             share it"
+            "{topic:?}: write the topic without $share/<group>/; permission to subscribe also \
+             covers shared subscriptions"
         ));
     }
     if let Some(level) = foreign(topic) {
@@ -126,22 +124,24 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the topic has a level that stands for a name.
+/// Whether the topic has a `%u` or `%c` level.
 pub(super) fn has_name_level(topic: &str) -> bool {
     topic.split('/').any(|level| level == "%u" || level == "%c")
 }
 
 fn check_length(what: &str, text: &str, max: usize) -> Result<(), String> {
     match text.chars().count() {
-        0 => Err(format!("{what} is empty; name it or leave it out")),
-        length if length > max => Err(format!("{what} has {length} characters; {max} is the most")),
+        0 => Err(format!("{what} is empty; set a value or omit it")),
+        length if length > max => {
+            Err(format!("{what} has {length} characters; the maximum is {max}"))
+        }
         _ => Ok(()),
     }
 }
 
 fn check_characters(what: &str, text: &str) -> Result<(), String> {
     if text.chars().any(char::is_control) {
-        return Err(format!("{what} {text:?} holds a control character; remove it"));
+        return Err(format!("{what} {text:?} contains a control character; remove it"));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The compilation itself: users, then rules, then what stands around them. Pure.
+//! The access policy compiler: users, then ACLs, then groups and settings. Pure.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
@@ -21,15 +21,15 @@ use super::{
     administrators, role_name, unreadable,
 };
 
-/// Compiles the policy of one cluster again and again: records that come out as before are neither
-/// checked nor hashed anew, which is most of the cost.
+/// Compiles one cluster's policy incrementally. Unchanged records skip validation and hashing,
+/// which dominate the cost.
 #[derive(Debug, Default)]
 pub struct Compiler {
-    /// What the last compilation came to.
+    /// The result of the last compilation.
     pub(super) records: RecordSet,
-    /// Whether the cluster has sources of identity. They add members to groups.
+    /// Whether the cluster has identity providers, which add members to groups.
     pub(crate) has_sources: bool,
-    /// Why the brokers don't take the action `Replay`, if they don't.
+    /// Why the brokers do not support the `Replay` action, if they do not.
     pub(crate) holds_back_replay: Option<ProblemReason>,
 }
 
@@ -42,8 +42,8 @@ impl Compiler {
     }
 }
 
-/// Compiles the policy of a cluster. Never fails: what makes no sense is told in the facts of the
-/// object and contributes as little as the [module](super) says.
+/// Compiles a cluster's policy. Never fails: errors are reported per object, and invalid objects
+/// are restricted as the [module](super) describes.
 ///
 /// Cost: one pass over users and rules, and one assignment for each user that an MqttAcl concerns.
 pub fn compile(input: &PolicyInput<'_>) -> CompiledPolicy {
@@ -121,7 +121,7 @@ fn object_name(acl: &MqttAcl) -> &str {
     acl.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// What each MqttAcl contributes, in evaluation order, and what is to be said of it.
+/// Each MqttAcl's contribution, in evaluation order, and the data for its status.
 fn contributions<'a>(
     input: &PolicyInput<'a>,
     directory: &Directory<'_>,
@@ -145,7 +145,7 @@ fn contributions<'a>(
         );
         let mut rules = check_rules(acl, &mut facts.problems);
         if !facts.problems.is_empty() {
-            // Fail-safe: what is not understood as a whole grants nothing, but still denies.
+            // Fail closed: a partly invalid ACL grants nothing, but still denies.
             rules.retain(|rule| !rule.allows());
         }
         if let Some(reason) = holds_back_replay {
@@ -198,7 +198,7 @@ fn settings_record(settings: &PolicySettings, has_anonymous: bool) -> Record {
     })
 }
 
-/// The group whose rights anonymous clients have, if they are let in.
+/// The group whose permissions anonymous clients get, if they are allowed.
 fn anonymous_group<'a>(
     settings: &'a PolicySettings,
     problems: &mut Vec<Problem>,
@@ -217,19 +217,19 @@ fn anonymous_group<'a>(
     }
 }
 
-/// Longest encoded record: brokers take a command of 4 MiB and no change of the policy passes one
-/// that is longer, so a record must stay far below that.
+/// The maximum encoded record size. It must stay far below the brokers' 4 MiB command limit,
+/// because a larger record would block every policy change.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// Whether a record is short enough; of a rule set that isn't, its Deny rules are left.
+/// Whether a record fits the size limit. An oversized role is reduced to its Deny rules.
 fn shortened(record: &mut Record) -> bool {
     let Record::Role(role) = record else { return false };
     role.acls.retain(|acl| !acl.allow);
     record.json_bytes() <= RECORD_BYTES_MAX
 }
 
-/// The records that a policy takes, and what is said of the others. After the checks before, only a
-/// record that grew beyond all limits is left out here.
+/// The accepted records, and a message for each omitted one. After the earlier validation, only
+/// oversized records are omitted here.
 fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordKey, String)>) {
     let mut upserts = Vec::new();
     let mut left_out = Vec::new();
@@ -241,15 +241,14 @@ fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordK
         let same = before.get(&key);
         if !same.is_some_and(|same| **same == record) {
             if let Err(error) = record.validate() {
-                left_out.push((key, format!("is left out of the policy: {error}")));
+                left_out.push((key, format!("is omitted from the policy: {error}")));
                 continue;
             }
             if record.json_bytes() > RECORD_BYTES_MAX {
                 let is_kept = shortened(&mut record);
-                let kept = if is_kept { " but for its Deny rules" } else { "" };
-                let message = format!(
-                    "is left out of the policy{kept}: it is longer than 1 MiB; split the object"
-                );
+                let kept = if is_kept { " except for its Deny rules" } else { "" };
+                let message =
+                    format!("is omitted from the policy{kept}: it exceeds 1 MiB; split the object");
                 left_out.push((key.clone(), message));
                 if !is_kept {
                     continue;
@@ -269,7 +268,7 @@ fn checked(before: &RecordSet, records: Vec<Record>) -> (RecordSet, Vec<(RecordK
     (before.derive(upserts, removals).unwrap_or_default(), left_out)
 }
 
-/// Says of the cluster, and of the object that the record is of, that the policy can't hold it.
+/// Reports an omitted record on the cluster and on the record's object.
 fn tell_left_out(compiled: &mut CompiledPolicy, key: &RecordKey, what: &str) {
     let message = format!("{key} {what}");
     let problem = Problem::new(ProblemReason::InvalidRule, message);

@@ -339,7 +339,7 @@ spec:
     ));
     let compiled = objects.compile();
     let told = compiled.acls["large"].problems[0].message.clone();
-    assert!(told.contains("longer than 1 MiB; split the object"), "{told}");
+    assert!(told.contains("exceeds 1 MiB; split the object"), "{told}");
     assert!(compiled.acls["small"].problems.is_empty());
     assert!(compiled.records.records().all(|record| record.json_bytes() <= 1 << 20));
     let policy = Policy::from(compiled.records);

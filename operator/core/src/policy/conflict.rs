@@ -1,5 +1,4 @@
-//! Rules that never decide because another one, with the opposite effect, always comes first.
-//! Pure.
+//! Detects ACL rules that are shadowed by an earlier rule with the opposite effect. Pure.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -11,21 +10,21 @@ use super::cover::CoverIndex;
 use super::rule::ValidRule;
 use super::subjects::Subjects;
 
-/// Of the rules with one topic, so many are looked at for each one that they might beat.
+/// The maximum number of rules per topic that are checked for shadowing another rule.
 const CANDIDATES_MAX: usize = 32;
 
-/// A topic of a rule that never decides, and who decides instead.
+/// A shadowed topic of a rule, and the rule that shadows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
-    /// The rule's place in `spec.rules`.
+    /// The rule's index in `spec.rules`.
     pub rule: usize,
-    /// What it allows or denies in vain.
+    /// The shadowed action.
     pub action: RuleAction,
     /// Its topic.
     pub topic: String,
     /// Whether it allows.
     pub allows: bool,
-    /// The rule that decides instead.
+    /// The rule that takes precedence.
     pub winner: RuleRef,
 }
 
@@ -34,7 +33,7 @@ pub struct Conflict {
 pub struct RuleRef {
     /// The MqttAcl's name; `None`: the same one.
     pub acl: Option<String>,
-    /// The rule's place in `spec.rules`.
+    /// The rule's index in `spec.rules`.
     pub rule: usize,
     /// Its topic.
     pub topic: String,
@@ -53,7 +52,7 @@ impl fmt::Display for Conflict {
     }
 }
 
-/// What a MqttAcl contributes, as far as conflicts are concerned.
+/// The parts of an MqttAcl that conflict detection needs.
 pub(super) struct Contribution<'a> {
     pub(super) name: &'a str,
     pub(super) rules: Vec<ValidRule<'a>>,
@@ -62,7 +61,7 @@ pub(super) struct Contribution<'a> {
 
 /// One topic of one action of one rule.
 struct Claim<'a> {
-    /// Place of the MqttAcl and of the rule within it, in evaluation order.
+    /// The indices of the MqttAcl and of its rule, in evaluation order.
     at: (usize, usize),
     index: usize,
     topic: &'a str,
@@ -107,7 +106,7 @@ impl<'a> Claims<'a> {
         let mut claims = Self::default();
         for (acl, contribution) in contributions.iter().enumerate() {
             for (position, rule) in contribution.rules.iter().enumerate() {
-                // A literal with wildcards decides over that one filter only.
+                // A literal with wildcards matches only that exact filter.
                 let is_literal = rule.topic_match == TopicMatch::Literal;
                 let wide = |t: &&str| !is_literal || !mqtt_protocol::topic::has_wildcard(t);
                 for topic in rule.topics.iter().map(AsRef::as_ref).filter(wide) {
@@ -156,7 +155,7 @@ impl<'a> Claims<'a> {
         conflicts
     }
 
-    /// The first claim of the other kind that always decides before the loser.
+    /// The first entry with the opposite effect that always takes precedence over the loser.
     fn winner(
         &self,
         kind: ClaimKind,

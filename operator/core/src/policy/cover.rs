@@ -15,7 +15,7 @@ struct Node {
     children: HashMap<String, usize>,
     /// Values of the filters that end here, in order of insertion.
     ends: Vec<usize>,
-    /// Values of the filters that go on with `#`.
+    /// Values of the filters that continue with `#`.
     open: Vec<usize>,
 }
 

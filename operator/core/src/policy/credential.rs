@@ -1,5 +1,5 @@
-//! Password hashes of users. Pure: the same password and user always give the same hash, so an
-//! operator that restarts changes nothing.
+//! User credentials and password hashes. Pure: hashing is deterministic for a password and user, so
+//! an operator restart changes nothing.
 
 use std::num::NonZeroU32;
 
@@ -11,26 +11,26 @@ use operator_api::MqttUser;
 use super::{Problem, ProblemReason, UserCredential};
 
 const SALT_BYTES: usize = 16;
-/// The feature level of the brokers that know from when on certificates are accepted. An older one would lose that, and
-/// never hold the policy that is wanted.
+/// The feature level required for certificate cut-off dates. An older broker would drop the date,
+/// and never reach the desired revision.
 pub const DATED_CERTIFICATES_LEVEL: u32 = 3;
-/// How much older than its user a certificate may be where it is not known when the first one was issued, in seconds: the
-/// operator dates certificates back by five minutes, and clocks differ.
+/// How many seconds a certificate may predate its user if the first issue time is unknown. The
+/// operator backdates certificates by five minutes, and clocks differ.
 const OLDER_BY_MAX: i64 = 600;
-/// How much younger than its user the first certificate may be, in seconds. Where it is younger, a Secret was lost, and those
-/// before are the user's own.
+/// How many seconds after its user's creation the first certificate may be issued. A later date
+/// means that a Secret was lost, so earlier certificates also belong to this user.
 const FIRST_WITHIN: i64 = 600;
 
 impl UserCredential {
-    /// A client certificate that is not valid from before the user's first one, where it is known when that was issued.
+    /// Accepts certificates no older than the user's `first`, if that date is known.
     #[must_use]
     pub fn certificate_since(first: Option<Timestamp>) -> Self {
         let second = first.and_then(|first| u32::try_from(first.as_second()).ok());
         second.and_then(NonZeroU32::new).map_or(Self::Certificate, Self::CertificateSince)
     }
 
-    /// The same, without the certificates that were issued to an earlier user of the name. Only where none is issued before
-    /// its user is made: by an authority of the operator's own.
+    /// Excludes certificates issued to an earlier user with the same name. Use only with an
+    /// operator-managed CA, which never issues before the user exists.
     #[must_use]
     pub fn since_creation_of(self, user: &MqttUser) -> Self {
         let first = match self {
@@ -52,7 +52,7 @@ impl UserCredential {
         matches!(self, Self::Password(hash, _) if !hash.is_mosquitto_form())
     }
 
-    /// The same with all certificates of the name.
+    /// Removes the cut-off date, which accepts all certificates with the username.
     #[must_use]
     pub fn undated(self) -> Self {
         match self {
@@ -63,19 +63,18 @@ impl UserCredential {
     }
 }
 
-/// Who chose a password, and thereby how hard it is to guess.
+/// The origin of a password, which determines the hash cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PasswordOrigin {
-    /// The operator: 160 random bits or more, so one round of a salted hash serves.
+    /// Generated with at least 160 random bits, so one round of a salted hash is enough.
     Generated,
-    /// A person, through a Secret that the user names: a hash that is slow to guess against.
+    /// Provided in a Secret, so it needs a slow hash.
     Chosen,
 }
 
-/// The salt of a user: another one for every user and cluster, the same at every time.
+/// A deterministic salt that is unique per user and cluster.
 ///
-/// `cluster_id` is the cluster's issued id, `user` what names the user for good: the object's UID,
-/// or its namespace and name where it has none.
+/// `user` is a stable identifier: the object's UID, or else its namespace and name.
 pub fn salt_of_user(cluster_id: &str, user: &str) -> [u8; SALT_BYTES] {
     let digest = Digest::of(format!("dunlin user salt\0{cluster_id}\0{user}").as_bytes());
     let mut salt = [0; SALT_BYTES];

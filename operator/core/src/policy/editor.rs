@@ -1,17 +1,17 @@
-//! Who edited an object last, for the audit trail. Pure.
+//! Determines an object's last editor, for the audit trail. Pure.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, ObjectMeta};
 
-/// The annotation that names an object's manifest file in laptop mode.
+/// The annotation with an object's manifest file in local mode.
 pub const SOURCE_ANNOTATION: &str = "mqtt.dunlin.io/manifest";
 
 /// The last editor of an object's spec or labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Editor {
-    /// The time of the edit, in whole seconds; `None` in laptop mode.
+    /// The time of the edit, in whole seconds; `None` in local mode.
     pub(super) time: Option<Timestamp>,
-    /// The field manager, or in laptop mode the manifest file; empty if unknown.
+    /// The field manager, or the manifest file in local mode; empty if unknown.
     pub(super) name: Box<str>,
 }
 
@@ -31,7 +31,7 @@ impl Editor {
         });
     }
 
-    /// The editor in metadata that was [condensed](Self::condense), or that laptop mode made.
+    /// Reads the editor from [condensed](Self::condense) or local mode metadata.
     pub(crate) fn of(metadata: &ObjectMeta) -> Self {
         let entry = metadata.managed_fields.iter().flatten().next();
         let file = || metadata.annotations.as_ref()?.get(SOURCE_ANNOTATION);

@@ -1,4 +1,4 @@
-//! Names that another writer of the cluster's records took first. Pure.
+//! Handles record names that another writer already owns. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::progress::assignments;
 use super::{CompiledPolicy, Problem, ProblemReason, acl_of_role, administrators};
 
 impl CompiledPolicy {
-    /// The policy without the records that others own. The objects that wanted them get a problem.
+    /// The policy without the records that others own. The affected objects report a problem.
     pub(crate) fn without(&self, foreign: &BTreeMap<RecordKey, Owner>) -> Self {
         let mut rest = self.clone();
         // Removals alone can't be invalid.
@@ -54,7 +54,7 @@ impl CompiledPolicy {
 
 fn taken(field: &str, key: &RecordKey, owner: Owner) -> Problem {
     let effect = match key.kind() {
-        RecordKind::Group => ", so only its MqttUsers get these rights",
+        RecordKind::Group => ", so only its MqttUsers get these permissions",
         _ => "",
     };
     let (kind, name) = (key.kind_name(), key.name());

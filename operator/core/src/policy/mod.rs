@@ -1,23 +1,22 @@
-//! Compiles the users and the rules of a cluster into the records its brokers enforce. Pure.
+//! Compiles a cluster's users and ACLs into the records that its brokers enforce. Pure.
 //!
-//! One `MqttUser` becomes one client record, one `MqttAcl` one role `k8s:<namespace>:<name>`, each
-//! group that is named anywhere one group record, the cluster's settings one settings record.
+//! Each `MqttUser` becomes a client record, each `MqttAcl` a role `k8s:<namespace>:<name>`, each
+//! referenced group a group record, and the cluster's settings a settings record.
 //!
-//! # Order
-//! Between MqttAcls the higher `priority` decides, then the name. Dynamic security asks a client's
-//! own roles before those of its groups, so a role that concerns a group is assigned to the
-//! members themselves too, with the MqttAcl's priority: it then stands in one order with those
-//! that concern them as users. Between rules of one MqttAcl the higher `priority` decides, then a
-//! Deny before an Allow; both go into the priority of the dynamic-security ACL.
+//! # Evaluation order
+//! MqttAcls are ordered by descending `priority`, then by name. Dynamic security evaluates a
+//! client's own roles before its groups' roles. To get a single order, a group's role is also
+//! assigned directly to its members, with the MqttAcl's priority. Rules within an MqttAcl are
+//! ordered by descending `priority`, then Deny before Allow; both are encoded in the priority of
+//! the dynamic security ACL.
 //!
-//! # What does not make sense
-//! The operator has no memory, so it can't keep what an object said before it was broken. It errs
-//! on the safe side instead, and stops nothing else:
-//! - an MqttAcl with anything invalid grants nothing; its valid Deny rules hold for its valid
-//!   subjects;
-//! - an MqttUser with anything invalid is suspended, so that its sessions keep what they have; one
-//!   without a usable username has no record;
-//! - of several MqttUsers with one username the oldest has it, the others have no record.
+//! # Invalid objects
+//! The operator does not store an object's last valid spec. It fails closed instead, without
+//! affecting other objects:
+//! - an invalid MqttAcl grants nothing; its valid Deny rules apply to its valid subjects;
+//! - an invalid MqttUser is suspended, which preserves its sessions; without a usable username it
+//!   has no record;
+//! - if several MqttUsers share a username, only the oldest has a record.
 //!
 //! An [unreadable](crate::decode) object is the exception: it keeps its last records.
 
@@ -75,17 +74,17 @@ pub use sources::{SourceChange, Sources};
 pub use unreadable::ACL_ACTIONS;
 pub(crate) use users::seniority;
 
-/// The name that roles made by the operator begin with.
+/// The name prefix of operator-managed roles.
 pub const ROLE_PREFIX: &str = "k8s:";
 /// The group whose roles anonymous clients have; no user can be a member.
 pub const ANONYMOUS_GROUP: &str = "k8s:anonymous";
 /// The value of `spec.policy.anonymous` that refuses anonymous clients.
 pub const ANONYMOUS_DENIED: &str = "Deny";
 
-/// The feature level from which records have owners, and users may come from outside.
+/// The feature level required for record ownership and external users.
 pub const OWNED_RECORDS_LEVEL: u32 = 4;
 
-/// The feature level from which a role may have rules about replay.
+/// The feature level required for replay rules.
 pub(crate) const REPLAY_LEVEL: u32 = 8;
 
 /// The role that an MqttAcl compiles to.
@@ -93,22 +92,22 @@ pub fn role_name(namespace: &str, acl: &str) -> String {
     format!("{ROLE_PREFIX}{namespace}:{acl}")
 }
 
-/// All that a cluster's policy is compiled from.
+/// The inputs for compiling a cluster's policy.
 #[derive(Debug, Clone)]
 pub struct PolicyInput<'a> {
     /// The namespace of the cluster and of its users and rules.
     pub namespace: &'a str,
-    /// The cluster's name. Users and rules of other clusters are passed over.
+    /// The cluster's name. Users and ACLs of other clusters are ignored.
     pub cluster: &'a str,
     /// `spec.policy` of the cluster.
     pub settings: &'a PolicySettings,
-    /// The namespace's users. Those that are being deleted are passed over.
+    /// The namespace's users. Those being deleted are ignored.
     pub users: Vec<UserInput<'a>>,
-    /// The namespace's rules. Those that are being deleted are passed over.
+    /// The namespace's ACLs. Those being deleted are ignored.
     pub acls: Vec<&'a MqttAcl>,
 }
 
-/// A user with what it proves itself with.
+/// A user and its credential.
 #[derive(Debug, Clone)]
 pub struct UserInput<'a> {
     /// The object.
@@ -117,18 +116,18 @@ pub struct UserInput<'a> {
     pub credential: UserCredential,
 }
 
-/// What a user proves itself with, as far as the brokers need to know.
+/// The part of a user's credential that brokers need for authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UserCredential {
-    /// A password with this hash, and what proves it by SCRAM-SHA-256 where that is asked for.
+    /// A password hash, with a SCRAM-SHA-256 credential if requested.
     Password(PasswordHash, Option<ScramCredential>),
     /// A client certificate whose common name is the username.
     Certificate,
-    /// The same, but for certificates that are valid from before this, in Unix seconds: those were issued to another user
-    /// of the name.
+    /// A client certificate whose validity starts no earlier than this Unix time. Older ones were
+    /// issued to a previous user with the same name.
     CertificateSince(NonZeroU32),
-    /// A certificate of an outside CA for the key with this digest. The second part says which certificates of the
-    /// cluster's own CA still count.
+    /// An external CA's certificate for the key with this digest. The second field specifies which
+    /// certificates from the cluster's own CA remain accepted.
     Pinned(broker_policy::Digest, Box<Self>),
     /// A password hash that the brokers can't read yet. The user can't connect.
     HeldBack(ProblemReason),
@@ -136,57 +135,57 @@ pub enum UserCredential {
     Missing,
 }
 
-/// A cluster's policy, with what is to be said about the objects it came from.
+/// A cluster's policy, with the compilation result for each source object.
 #[derive(Debug, Clone)]
 pub struct CompiledPolicy {
     /// The records. Compare them with the brokers' digests to see what to send.
     pub records: RecordSet,
-    /// What is wrong with the cluster's own settings.
+    /// Errors in the cluster's own settings.
     pub problems: Vec<Problem>,
     /// By object name: the users of this cluster.
     pub users: BTreeMap<String, UserFacts>,
-    /// By object name: the rules of this cluster.
+    /// The cluster's ACLs, by object name.
     pub acls: BTreeMap<String, AclFacts>,
     /// By the record's key: the sinks, MqttRules and bridges of this cluster.
     pub integrations: BTreeMap<RecordKey, crate::kinds::Facts>,
 }
 
 impl CompiledPolicy {
-    /// The name of the records' content.
+    /// The revision that identifies the records' content.
     pub const fn revision(&self) -> Revision {
         self.records.revision()
     }
 }
 
-/// What a user's status says.
+/// The compilation result for a user's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserFacts {
-    /// The name its clients give.
+    /// The MQTT username.
     pub username: String,
-    /// Who edited the object last.
+    /// The object's last editor.
     pub editor: Editor,
     /// Whether the policy has a record for it.
     pub has_record: bool,
-    /// What is wrong; empty: nothing.
+    /// Validation errors.
     pub problems: Vec<Problem>,
 }
 
-/// What an MqttAcl's status says.
+/// The compilation result for an MqttAcl's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AclFacts {
     /// The role it compiles to.
     pub role: String,
-    /// Who edited the object last.
+    /// The object's last editor.
     pub editor: Editor,
-    /// How many users it concerns now.
+    /// The number of users that it currently applies to.
     pub subjects: usize,
-    /// What is wrong; empty: it is compiled whole.
+    /// Validation errors; empty if it compiled completely.
     pub problems: Vec<Problem>,
-    /// Rules that always lose, at most [`CONFLICTS_MAX`].
+    /// Shadowed rules, at most [`CONFLICTS_MAX`].
     pub conflicts: Vec<Conflict>,
-    /// What deserves a look but is not wrong: subjects that match nobody.
+    /// Warnings, such as subjects that match no user.
     pub notes: Vec<String>,
 }
 
-/// Most conflicts that are told of one MqttAcl.
+/// The maximum number of conflicts reported per MqttAcl.
 pub const CONFLICTS_MAX: usize = 16;

@@ -1,4 +1,4 @@
-//! The way back from a compiled ACL to the rule that it came from. Pure.
+//! Maps a compiled ACL entry back to its MqttAcl rule. Pure.
 
 use broker_policy::Acl;
 use operator_api::MqttAcl;
@@ -8,7 +8,7 @@ use super::acl_entries::acl_entries;
 use super::rule::check_rules;
 use super::unreadable::DENY_ONLY;
 
-/// The name of the MqttAcl behind a role; `None` for a role that the operator did not make.
+/// The name of a role's MqttAcl; `None` if the operator does not manage the role.
 #[must_use]
 pub fn acl_of_role(role: &str) -> Option<&str> {
     Some(role.strip_prefix(ROLE_PREFIX)?.split_once(':')?.1.trim_end_matches(DENY_ONLY))

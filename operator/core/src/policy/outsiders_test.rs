@@ -1,4 +1,4 @@
-//! The operator's records beside those of dynamic security, and beside users from outside.
+//! Tests of the policy alongside dynamic security records and external users.
 
 use broker_policy::RecordKey;
 use broker_policy::records::Owner;

@@ -1,15 +1,15 @@
-//! What is wrong with an object, as a reason for its condition and a sentence. Pure data.
+//! Object errors, each with a condition reason and message. Pure data.
 
 use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-/// What is wrong with an object and what to change.
+/// An error in an object, and its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// The reason of the condition.
     pub reason: ProblemReason,
-    /// The message of the condition: where it is, what is wrong, what to change.
+    /// The condition message: the field, the error and the remedy.
     pub message: String,
 }
 
@@ -29,11 +29,11 @@ impl Problem {
         Some(Self::new(ProblemReason::Unreadable, crate::decode::unreadable(metadata)?))
     }
 
-    /// The object names a cluster that does not exist.
+    /// The object refers to a cluster that does not exist.
     pub fn unknown_cluster(cluster: &str) -> Self {
         let message = format!(
             "spec.clusterRef: there is no MqttCluster {cluster:?} in this namespace; create it or \
-             name another one"
+             correct the name"
         );
         Self::new(ProblemReason::UnknownCluster, message)
     }
@@ -56,15 +56,15 @@ pub enum ProblemReason {
     UsernameTaken,
     /// Another writer, such as dynamic security, has a record of the name.
     OwnedByAnother,
-    /// The username can't be one.
+    /// The username is invalid.
     InvalidUsername,
-    /// A client id can't be one.
+    /// A client ID is invalid.
     InvalidClientId,
-    /// A group's name can't be one.
+    /// A group name is invalid.
     InvalidGroup,
-    /// A quota can't be one.
+    /// A quota is invalid.
     InvalidQuota,
-    /// The credential is not there yet.
+    /// The credential does not exist yet.
     CredentialsMissing,
     /// The cluster does not offer the user's issuer.
     IssuerNotOffered,
@@ -72,19 +72,19 @@ pub enum ProblemReason {
     CertificateNotIssued,
     /// cert-manager has not issued it yet.
     CertificatePending,
-    /// A subject names nobody, or more than one thing.
+    /// A subject sets no selector, or more than one.
     InvalidSubject,
-    /// A rule makes no sense.
+    /// A rule is invalid.
     InvalidRule,
-    /// A topic can't be one.
+    /// A topic filter is invalid.
     InvalidTopic,
-    /// A ConfigMap of a declared object is not there.
+    /// A declared object's ConfigMap does not exist.
     ConfigMapMissing,
     /// Such a ConfigMap lacks an entry.
     ConfigMapIncomplete,
     /// A field of a declared object is wrong.
     InvalidSpec,
-    /// A Secret of a sink or a bridge is not there.
+    /// The Secret of a sink or bridge does not exist.
     SecretMissing,
     /// Such a Secret lacks an entry.
     SecretIncomplete,
@@ -112,7 +112,8 @@ pub enum Remedy {
 }
 
 impl ProblemReason {
-    /// Whether only an edit of the object ends it. The others may end with another object of the same commit.
+    /// Whether only an edit of the object resolves it, rather than another object in the same
+    /// commit.
     pub const fn needs_edit(self) -> bool {
         matches!(
             self,
@@ -129,7 +130,7 @@ impl ProblemReason {
         )
     }
 
-    /// The reason as it stands in a condition.
+    /// The condition reason.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Unreadable => "Unreadable",

@@ -1,5 +1,4 @@
-//! How far the brokers are with a compiled policy, and what that means for each user and each
-//! MqttAcl. Pure.
+//! Tracks whether the brokers enforce each compiled user and MqttAcl. Pure.
 
 use std::collections::HashSet;
 
@@ -9,50 +8,49 @@ use operator_api::{Condition, MqttAclStatus, MqttUserStatus};
 use super::{AclFacts, UserFacts};
 use crate::condition::is_true;
 
-/// How far the brokers are with what an object compiles to.
+/// Whether the brokers enforce an object's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Enforcement {
     /// Every serving broker enforces a revision that contains it.
     Enforced {
-        /// That revision, short.
+        /// That revision, in short form.
         revision: String,
     },
-    /// Not yet.
+    /// The records are not enforced everywhere yet.
     Pending {
-        /// Why, as one word.
+        /// The condition reason.
         reason: &'static str,
-        /// What is waited for, in words.
+        /// The condition message.
         message: String,
     },
 }
 
-/// What is on its way to the brokers.
+/// The changes that are still propagating to the brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
-    /// Records that not every serving broker is known to enforce as they are wanted.
+    /// Records whose desired version is not confirmed by every serving broker.
     pub records: HashSet<RecordKey>,
-    /// Roles that are among them, or that a client or a group among them is given or loses.
+    /// Pending roles, and roles that a pending client or group gains or loses.
     pub roles: HashSet<String>,
 }
 
 impl Pending {
-    /// Whether nothing is.
+    /// Whether nothing is pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records.is_empty() && self.roles.is_empty()
     }
 }
 
-/// Which records every serving broker is known to enforce: of two edits, the one that is through is
-/// `Ready` while the other is on its way.
+/// The records that every serving broker is known to enforce. This lets one edit be `Ready` while
+/// another is still propagating.
 #[derive(Debug, Default)]
 pub struct EnforcedRecords {
     known: Option<Known>,
     wanted: RecordSet,
 }
 
-/// What every serving broker enforces: these records, but for those that differ in a way that is
-/// not known.
+/// The enforced records, except for keys whose enforced content is unknown.
 #[derive(Debug)]
 struct Known {
     records: RecordSet,
@@ -60,7 +58,7 @@ struct Known {
 }
 
 impl EnforcedRecords {
-    /// Notes what is wanted now and whether every serving broker enforces it.
+    /// Stores the desired records, and whether every serving broker enforces them.
     pub fn note(&mut self, wanted: &RecordSet, is_enforced: bool) {
         self.wanted = wanted.clone();
         if is_enforced {
@@ -68,23 +66,23 @@ impl EnforcedRecords {
         }
     }
 
-    /// Notes, after a start, that every serving broker enforces what is wanted but for these
-    /// records. Where more is known already, that counts.
+    /// Marks all desired records except `keys` as enforced, after an operator restart. More precise
+    /// existing information takes precedence.
     pub fn note_differing(&mut self, keys: &HashSet<RecordKey>) {
         self.known
             .get_or_insert_with(|| Known { records: self.wanted.clone(), differing: keys.clone() });
     }
 
-    /// Whether all that is wanted is known to be enforced.
+    /// Whether all desired records are known to be enforced.
     pub(crate) fn is_settled(&self) -> bool {
         self.known.as_ref().is_some_and(|known| {
             known.differing.is_empty() && known.records.revision() == self.wanted.revision()
         })
     }
 
-    /// What is wanted but not known to be enforced; `None`: nothing is known to be enforced.
+    /// The desired records not known to be enforced; `None` if none is known to be.
     ///
-    /// Cost: where two sets share buckets nothing; otherwise one look at each record that changed.
+    /// Cost: one comparison per changed record. Shared buckets are skipped.
     #[must_use]
     pub fn pending(&self) -> Option<Pending> {
         let known = self.known.as_ref()?;
@@ -93,7 +91,7 @@ impl EnforcedRecords {
         for key in changed.into_iter().chain(known.differing.iter().cloned()) {
             let wanted = assignments(&self.wanted, &key);
             let before = match known.differing.contains(&key) {
-                // What it was is not known: all that it holds may be new.
+                // The previous record is unknown, so all its roles may be new.
                 true => &[],
                 false => assignments(&known.records, &key),
             };
@@ -115,7 +113,7 @@ pub(super) fn only_in<'a>(
     one.iter().filter(|role| !other.contains(role)).map(|role| role.name.clone())
 }
 
-/// The roles that a client or a group is given.
+/// The roles assigned to a client or group.
 pub(super) fn assignments<'a>(records: &'a RecordSet, key: &RecordKey) -> &'a [RoleAssignment] {
     match records.get(key).map(|record| &**record) {
         Some(Record::Client(client)) => &client.roles,
@@ -124,22 +122,21 @@ pub(super) fn assignments<'a>(records: &'a RecordSet, key: &RecordKey) -> &'a [R
     }
 }
 
-/// How far the brokers are with what was compiled, for all objects.
+/// The enforcement progress of all compiled objects.
 #[derive(Clone, Debug)]
 pub struct Progress {
-    /// What is on its way; `None`: nothing is known, as after a start of the operator.
+    /// The pending changes; `None` if unknown, as after an operator restart.
     pub pending: Option<Pending>,
-    /// The wanted revision, short.
+    /// The desired revision, in short form.
     pub revision: String,
-    /// Why what is on its way is not through, as one word.
+    /// The condition reason for pending objects.
     pub reason: &'static str,
-    /// The same in words.
+    /// The condition message for pending objects.
     pub message: String,
 }
 
 impl Progress {
-    /// How far the brokers are with a user: with its record. `before` is its status until now,
-    /// `generation` that of its spec.
+    /// Whether a user's record is enforced, given its previous status and its spec's generation.
     #[must_use]
     pub fn of_user(
         &self,
@@ -148,7 +145,7 @@ impl Progress {
         facts: Option<&UserFacts>,
     ) -> Enforcement {
         let Some(facts) = facts.filter(|facts| facts.has_record) else {
-            let message = "the policy holds no record of it".to_owned();
+            let message = "the access policy has no record for this user".to_owned();
             return Enforcement::Pending { reason: "NoRecord", message };
         };
         let conditions = before.map(|status| status.conditions.as_slice());
@@ -157,15 +154,15 @@ impl Progress {
         })
     }
 
-    /// Whether no serving broker knows a user any more that was left out of the policy.
+    /// Whether every serving broker has dropped a user that was removed from the policy.
     #[must_use]
     pub fn is_forgotten(&self, username: &str) -> bool {
         let pending = self.pending.as_ref();
         pending.is_some_and(|pending| !pending.records.contains(&RecordKey::client(username)))
     }
 
-    /// How far the brokers are with an MqttAcl: with its role and with whom the role is given to.
-    /// `before` is its status until now, `generation` that of its spec.
+    /// Whether an MqttAcl's role and its assignments are enforced, given its previous status and
+    /// its spec's generation.
     #[must_use]
     pub fn of_acl(
         &self,
@@ -174,7 +171,7 @@ impl Progress {
         facts: Option<&AclFacts>,
     ) -> Enforcement {
         let Some(facts) = facts else {
-            let message = "the policy does not hold it yet".to_owned();
+            let message = "the access policy does not include it yet".to_owned();
             return Enforcement::Pending { reason: "NotCompiled", message };
         };
         let conditions = before.map(|status| status.conditions.as_slice());
@@ -189,7 +186,7 @@ impl Progress {
     ) -> Enforcement {
         let is_enforced = match &self.pending {
             Some(pending) => !is_pending(pending),
-            // A restart takes nothing back: what was said of this generation holds.
+            // After an operator restart, keep the status reported for this generation.
             None => is_true(conditions.unwrap_or_default(), "Enforced", generation),
         };
         if is_enforced {

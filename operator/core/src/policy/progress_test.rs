@@ -1,4 +1,4 @@
-//! Whose records are on their way, and who is told so.
+//! Tests of per-object enforcement tracking.
 
 use broker_policy::RecordKey;
 use operator_api::{MqttAcl, MqttUser};

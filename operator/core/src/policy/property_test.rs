@@ -1,4 +1,4 @@
-//! The compiled policy against the order of rules as the resources tell it.
+//! Property tests that compare the compiled policy with the specified rule order.
 
 use broker_policy::{Action, Policy, Record};
 use mqtt_protocol::topic::{covers, matches};

@@ -1,4 +1,4 @@
-//! The object that a record comes from, and who caused its change. Pure.
+//! The source object and last editor of each record, for the audit trail. Pure.
 
 use std::collections::HashMap;
 
@@ -23,7 +23,7 @@ pub(crate) struct Home {
 pub struct Provenances<'a> {
     home: &'a Home,
     compiled: &'a CompiledPolicy,
-    /// The names of the MqttUsers whose username is another, by username.
+    /// MqttUser names by username, where the two differ.
     renamed: HashMap<&'a str, &'a str>,
 }
 

@@ -1,4 +1,4 @@
-//! The rules of one MqttAcl: what of them is valid, in evaluation order. Pure.
+//! Validates the rules of one MqttAcl, and sorts them into evaluation order. Pure.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -15,7 +15,7 @@ use crate::cluster::REMOVE_CAP;
 /// The valid part of a rule.
 #[derive(Debug, Clone)]
 pub(super) struct ValidRule<'a> {
-    /// Its place in `spec.rules`.
+    /// Its index in `spec.rules`.
     pub(super) index: usize,
     pub(super) effect: Effect,
     pub(super) actions: Vec<RuleAction>,
@@ -32,7 +32,7 @@ impl ValidRule<'_> {
     }
 }
 
-/// The valid parts of all rules, the deciding ones first, with what is wrong with the others.
+/// The valid parts of all rules, in evaluation order. Errors are added to `problems`.
 pub(super) fn check_rules<'a>(acl: &'a MqttAcl, problems: &mut Vec<Problem>) -> Vec<ValidRule<'a>> {
     let rules = acl.spec.rules.iter().enumerate();
     let mut valid: Vec<_> = rules.map(|(index, rule)| check_rule(index, rule, problems)).collect();
@@ -45,10 +45,10 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
         problems.push(Problem::new(reason, format!("spec.rules[{index}]{field}: {message}")));
     };
     if rule.actions.is_empty() {
-        report(ProblemReason::InvalidRule, ".actions", "it is empty; name at least one action");
+        report(ProblemReason::InvalidRule, ".actions", "it is empty; specify at least one action");
     }
     if rule.topics.is_empty() {
-        report(ProblemReason::InvalidRule, ".topics", "it is empty; name at least one topic");
+        report(ProblemReason::InvalidRule, ".topics", "it is empty; specify at least one topic");
     }
     let is_literal = rule.match_ == TopicMatch::Literal;
     let mut actions = rule.actions.clone();
@@ -84,8 +84,8 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
             report(ProblemReason::InvalidTopic, &field, &message);
         } else if is_literal && has_name_level(&topic) {
             let message = format!(
-                "{topic:?}: %u and %c stand for names only where match is Pattern; change one of \
-                 the two"
+                "{topic:?}: %u and %c are placeholders only if match is Pattern; change the topic \
+                 or match"
             );
             report(ProblemReason::InvalidTopic, &field, &message);
         } else {
@@ -115,7 +115,7 @@ pub(super) fn prefix_notes(rules: &[ValidRule<'_>]) -> impl Iterator<Item = Stri
     })
 }
 
-/// Takes the action `Replay` out of the rules, and says so if one has it. Nobody may replay then.
+/// Removes the `Replay` action from the rules, and reports it if present. Replay is then denied.
 pub(super) fn hold_back_replay(
     rules: &mut [ValidRule<'_>],
     reason: ProblemReason,
@@ -124,11 +124,11 @@ pub(super) fn hold_back_replay(
     for rule in rules {
         rule.actions.retain(|action| *action != RuleAction::Replay);
     }
-    let mut message = format!("spec.rules[{index}]: Replay waits for feature level {REPLAY_LEVEL}");
+    let mut message = format!("spec.rules[{index}]: Replay requires feature level {REPLAY_LEVEL}");
     if reason == ProblemReason::BrokersTooOld {
         message += &format!(": upgrade all brokers, and {REMOVE_CAP} if it is set");
     }
-    Some(Problem::new(reason, message + ". The other actions don't wait"))
+    Some(Problem::new(reason, message + ". The other actions are not affected"))
 }
 
 pub(super) fn is_subscription(action: RuleAction) -> bool {

@@ -1,4 +1,5 @@
-//! What a policy was compiled from, to tell edits from growth: an edit may take a right away and waits for nothing. Pure.
+//! Classifies changes to a policy's inputs. New users can be batched, but an edit may revoke access
+//! and must not wait. Pure.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -6,18 +7,18 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
 
-/// What came into or out of the objects that a policy is compiled from.
+/// A change to the objects that a policy is compiled from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SourceChange {
     /// Nothing that the policy depends on.
     Nothing,
-    /// Users that it does not hold yet, and nothing else: they can wait for others that come with them.
+    /// Only new users, which can be batched.
     NewUsers,
-    /// A user that it holds, a rule or the cluster's settings is another or gone: rights may be taken away.
+    /// An existing user, an ACL or the cluster's settings changed, which may revoke access.
     Edit,
 }
 
-/// What a policy was compiled from: one number for each object, so that no object is held for it.
+/// A fingerprint of each policy input, so that the objects need not be retained.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
     /// Ascending.
@@ -26,7 +27,7 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// The sources of a policy: the users that it holds, all rules, the settings.
+    /// Fingerprints the policy's users, all ACLs and the settings.
     pub fn new<'a>(
         users: impl Iterator<Item = &'a MqttUser>,
         acls: impl Iterator<Item = &'a MqttAcl>,
@@ -42,7 +43,7 @@ impl Sources {
         Self { users, rest: hasher.finish() }
     }
 
-    /// What happened since a policy was compiled from these.
+    /// Classifies the change from these inputs to `now`.
     #[must_use]
     pub fn change_to(&self, now: &Self) -> SourceChange {
         if self == now {
@@ -57,7 +58,7 @@ impl Sources {
     }
 }
 
-/// All of an object that a policy depends on; its status is not.
+/// Hashes the parts of an object that a policy depends on, which excludes its status.
 fn fingerprint(metadata: &ObjectMeta) -> u64 {
     let mut hasher = DefaultHasher::new();
     metadata.name.hash(&mut hasher);

@@ -1,4 +1,4 @@
-//! Whom an MqttAcl concerns: users by label, name and group, and anonymous clients. Pure.
+//! Resolves an MqttAcl's subjects: users by label, name or group, and anonymous clients. Pure.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -8,28 +8,28 @@ use super::check::check_outside_group;
 use super::problem::{Problem, ProblemReason};
 use super::users::CompiledUser;
 
-/// Where to find users; each by its index.
+/// Look-up tables of user indices.
 pub(super) struct Directory<'a> {
     users: &'a [CompiledUser<'a>],
     by_object: HashMap<&'a str, u32>,
     by_label: HashMap<&'a str, HashMap<&'a str, Vec<u32>>>,
     by_group: HashMap<&'a str, Vec<u32>>,
-    /// The group that anonymous clients stand for; `None`: they are refused.
+    /// The group of anonymous clients; `None` if they are rejected.
     anonymous_group: Option<&'a str>,
-    /// Whether groups may have members that are no MqttUsers.
+    /// Whether groups may have members that are not MqttUsers.
     has_outsiders: bool,
 }
 
-/// Whom an MqttAcl concerns.
+/// The resolved subjects of an MqttAcl.
 #[derive(Debug, Default)]
 pub(super) struct Subjects {
     /// Indices of users, ascending.
     pub(super) users: Vec<u32>,
-    /// Groups that are named.
+    /// The referenced groups.
     pub(super) groups: BTreeSet<String>,
-    /// Whether it concerns anonymous clients.
+    /// Whether anonymous clients are included.
     pub(super) anonymous: bool,
-    /// Whether it names groups that may have members beside `users`.
+    /// Whether the groups may have members other than `users`.
     outsiders: bool,
 }
 
@@ -38,7 +38,7 @@ impl Subjects {
         self.users.is_empty() && !self.anonymous && !self.outsiders
     }
 
-    /// Whether it concerns all that the other concerns.
+    /// Whether this is a superset of `other`.
     pub(super) fn includes(&self, other: &Self) -> bool {
         (self.anonymous || !other.anonymous)
             && (!other.outsiders || other.groups.is_subset(&self.groups))
@@ -74,8 +74,8 @@ impl<'a> Directory<'a> {
         directory
     }
 
-    /// Whom the subjects in `field` concern. Invalid ones concern nobody and are reported as
-    /// problems, those that match nobody as notes.
+    /// Resolves the subjects in `field`. Invalid subjects are skipped and reported as problems.
+    /// Subjects without a match are reported as notes.
     pub(super) fn resolve(
         &self,
         field: &str,
@@ -85,7 +85,7 @@ impl<'a> Directory<'a> {
     ) -> Subjects {
         let mut subjects = Subjects::default();
         if written.is_empty() {
-            let message = format!("{field}: it is empty; name whom the rules concern");
+            let message = format!("{field}: it is empty; specify at least one subject");
             problems.push(Problem::new(ProblemReason::InvalidSubject, message));
         }
         for (index, subject) in written.iter().enumerate() {
@@ -119,8 +119,8 @@ impl<'a> Directory<'a> {
                         .to_owned()
                 }))
             }
-            _ => Err("it takes exactly one of users, user, group and anonymous: true; make one \
-                      entry for each"
+            _ => Err("set exactly one of users, user, group and anonymous: true; use a separate \
+                entry for each"
                 .to_owned()),
         }
     }
@@ -152,7 +152,7 @@ impl<'a> Directory<'a> {
         found.is_none().then(|| match self.has_outsiders {
             true => format!(
                 "the cluster has no MqttUser {name:?}; other users get rules by group, such as \
-                 {:?} for a user of a source",
+                 {:?} for an external user",
                 broker_policy::outside::group_of_user(name)
             ),
             false => format!("the cluster has no MqttUser {name:?}"),

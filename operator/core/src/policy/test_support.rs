@@ -1,4 +1,4 @@
-//! Manifests into policies, for tests.
+//! Test helpers that compile manifests into policies.
 
 use broker_policy::{PasswordHash, Policy};
 use operator_api::cluster::PolicySettings;

@@ -1,4 +1,4 @@
-//! Unreadable MqttUsers and MqttAcls keep their last records. Pure.
+//! Preserves the last records of MqttUsers and MqttAcls that cannot be decoded. Pure.
 //!
 //! Without a last record they count as invalid: the user is suspended, and the ACL only denies.
 
@@ -17,7 +17,7 @@ use super::users::{CompiledUser, CompiledUsers};
 use super::{ANONYMOUS_GROUP, Compiler};
 use crate::decode::unreadable;
 
-/// Ends the name of the role with only the Deny rules. The space keeps its place among the roles.
+/// The name suffix of a deny-only role. The space preserves its sort position.
 pub(super) const DENY_ONLY: &str = " (deny only)";
 
 /// The actions of the admin API, and their types in a record.
@@ -105,7 +105,7 @@ impl<'a> LastRole<'a> {
 }
 
 impl Compiler {
-    /// Replaces records of the last compilation with the brokers', which have none for `None`.
+    /// Replaces compiled records with the brokers' versions. `None` means that they have none.
     pub(crate) fn recall(&mut self, running: Vec<(RecordKey, Option<RightsRecord>)>) {
         let (mut upserts, mut removals) = (Vec::new(), Vec::new());
         for (key, read) in running {
@@ -120,7 +120,7 @@ impl Compiler {
     }
 }
 
-/// What the admin API doesn't show, such as credentials, stays as it was `compiled`.
+/// Fields that the admin API omits, such as credentials, keep their `compiled` values.
 fn recalled(read: RightsRecord, compiled: Option<Record>) -> Option<Record> {
     let role = |it: RankedName| {
         RoleAssignment::with_priority(it.name, it.priority.unwrap_or(PRIORITY_UNSET))

@@ -1,4 +1,4 @@
-//! Users into client records: who has which username, and what is wrong. Pure.
+//! Validates users, resolves duplicate usernames and builds client records. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,7 +10,7 @@ use super::check::{check_client_id, check_group, check_username};
 use super::problem::{Problem, ProblemReason};
 use super::{Editor, PolicyInput, UserCredential, UserFacts, UserInput};
 
-/// A user that has a record, and the roles it is given while the rules are compiled.
+/// A user with a record, and the roles assigned to it during ACL compilation.
 pub(super) struct CompiledUser<'a> {
     pub(super) user: &'a MqttUser,
     pub(super) client: Client,
@@ -18,9 +18,9 @@ pub(super) struct CompiledUser<'a> {
 
 /// All users of the cluster.
 pub(super) struct CompiledUsers<'a> {
-    /// Those with a record.
+    /// The users that have a record.
     pub(super) users: Vec<CompiledUser<'a>>,
-    /// By object name: all of them.
+    /// The results for all users, by object name.
     pub(super) facts: BTreeMap<String, UserFacts>,
 }
 
@@ -101,7 +101,7 @@ fn compile_client(input: &UserInput<'_>, username: &str, problems: &mut Vec<Prob
         problems.push(Problem::new(ProblemReason::InvalidGroup, message));
     });
     let quotas = compile_quotas(&spec.quotas, problems);
-    // What is invalid may be a restriction: without it nobody is let in.
+    // The invalid field may be a restriction, so fail closed.
     let is_invalid = !problems.is_empty();
     let mut client = Client {
         username: username.to_owned(),
@@ -161,8 +161,8 @@ fn compile_quotas(quotas: &operator_api::user::Quotas, problems: &mut Vec<Proble
         let bytes = measure::bytes(text).filter(|bytes| *bytes > 0);
         if bytes.is_none() {
             let message = format!(
-                "spec.quotas.bytesPerSecond: {text:?} is not an amount of bytes; write it as 65536 \
-                 or 64Ki"
+                "spec.quotas.bytesPerSecond: {text:?} is not a byte quantity; use a value such as \
+                 65536 or 64Ki"
             );
             problems.push(Problem::new(ProblemReason::InvalidQuota, message));
         }
@@ -173,7 +173,7 @@ fn compile_quotas(quotas: &operator_api::user::Quotas, problems: &mut Vec<Proble
     for (field, limit) in limits {
         if limit == Some(0) {
             let message =
-                format!("spec.quotas.{field}: 0 lets nothing through; set suspended instead");
+                format!("spec.quotas.{field}: 0 would block everything; set suspended instead");
             problems.push(Problem::new(ProblemReason::InvalidQuota, message));
         }
     }

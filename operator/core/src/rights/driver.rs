@@ -1,4 +1,4 @@
-//! The state of one cluster's policy on its way to the brokers. Pure.
+//! The state machine that syncs one cluster's access policy to its brokers. Pure.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
@@ -21,10 +21,10 @@ use crate::policy::{
     PolicyInput, ProblemReason, Progress, Provenances, REPLAY_LEVEL, UserCredential, UserInput,
 };
 
-/// How long statuses may wait for a change to arrive, so that an edit costs one write.
+/// How long status writes wait for a change to propagate, so that an edit costs one write.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Where the brokers stand with the compiled policy.
+/// Whether the brokers are in sync with the compiled policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Every serving broker enforces it.
@@ -32,9 +32,9 @@ pub enum Standing {
         /// How long the brokers were behind; `None` unless they have just caught up.
         took: Option<Duration>,
     },
-    /// Brokers answer, but not all enforce it.
+    /// Brokers are reachable, but not all enforce it.
     Behind,
-    /// No broker answers, or nothing is compiled.
+    /// No broker is reachable, or nothing is compiled.
     Unknown,
 }
 
@@ -58,7 +58,7 @@ enum LastRecords {
     Known,
 }
 
-/// The state machine of one cluster's rights. The [module](super) lists its steps.
+/// The state machine of one cluster's access policy. The [module](super) lists its steps.
 #[derive(Debug)]
 pub struct Driver {
     schedule: RetrySchedule,
@@ -69,7 +69,7 @@ pub struct Driver {
     revoked: Declared,
     list_source: Option<ListSource>,
     home: Home,
-    /// The wanted policy, without the records that others own.
+    /// The desired policy, without the records that others own.
     compiled: Option<CompiledPolicy>,
     /// The keys of those records.
     foreign: BTreeMap<RecordKey, Owner>,
@@ -77,7 +77,7 @@ pub struct Driver {
     whole: Option<CompiledPolicy>,
     /// Whether the brokers can refuse certificates that are older than their user.
     knows_dates: bool,
-    /// Whether `compiled` asks them to.
+    /// Whether `compiled` contains certificate cut-off dates.
     is_dated: bool,
     /// Whether an MqttAcl has the action `Replay`.
     names_replay: bool,
@@ -88,7 +88,7 @@ pub struct Driver {
     enforced: EnforcedRecords,
     /// The records of the last push, until every serving broker enforces them.
     sent: Option<RecordSet>,
-    /// The result of the last survey.
+    /// The result of the last status poll.
     coverage: Option<Coverage>,
     behind_since: Option<Instant>,
     failure: Option<PushFailure>,
@@ -97,7 +97,7 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// A driver that knows nothing yet, as after a start of the operator.
+    /// A driver with no state, as after an operator restart.
     #[must_use]
     pub fn new(schedule: RetrySchedule) -> Self {
         Self {
@@ -127,7 +127,7 @@ impl Driver {
         }
     }
 
-    /// Compiles the wanted policy. It is due at once, even after a failed push.
+    /// Compiles the desired policy. A push is due immediately, even during backoff.
     pub fn compile<'a>(
         &mut self,
         cluster: &'a ValidatedCluster,
@@ -186,8 +186,8 @@ impl Driver {
         }
     }
 
-    /// Takes the serial numbers of `spec.tls.revocation`. They hold even while the rest of the spec is
-    /// refused. Call it before the first compilation, or that policy would lift them.
+    /// Loads the serial numbers in `spec.tls.revocation`, which apply even if the rest of the spec
+    /// is invalid. Call this before the first compilation, which would otherwise unrevoke them.
     pub fn declare_revoked(&mut self, cluster: &MqttCluster) {
         let spec = cluster.spec.tls.revocation.as_ref();
         if self.revoked.want(spec.map_or(&[], |spec| spec.certificates.as_slice())) {
@@ -201,17 +201,17 @@ impl Driver {
         self.revoked.is_supported == Some(true)
     }
 
-    /// The broker to ask about that list, as of the last survey.
+    /// The broker to query for the revocation list, as of the last poll.
     #[must_use]
     pub const fn list_source(&self) -> Option<&ListSource> {
         self.list_source.as_ref()
     }
 
-    /// Takes the brokers' integrations that a push would remove or must follow. The wanted revision changes if
-    /// one of them must stay.
+    /// Loads the brokers' integration records that a push would remove or must be compared with.
+    /// The desired revision changes if any must be kept.
     pub fn recall(&mut self, running: Vec<Record>) {
         self.integrations.recall(running);
-        // This is part of a push, so the back-off must go on.
+        // This is part of a push, so the backoff must continue.
         let failures = self.failures_in_a_row;
         self.want_again();
         self.failures_in_a_row = failures;
@@ -223,7 +223,7 @@ impl Driver {
         self.last_records == LastRecords::Needed
     }
 
-    /// Takes the brokers' users, groups and roles that differ from the compiled ones. Compile again
+    /// Loads the brokers' users, groups and roles that differ from the compiled ones. Recompile
     /// before the next push.
     pub fn recall_access(&mut self, running: Vec<(RecordKey, Option<RightsRecord>)>) {
         self.compiler.recall(running);
@@ -262,14 +262,14 @@ impl Driver {
         self.retry_now();
     }
 
-    /// The keys that are left out of the policy because others own them.
+    /// The keys omitted from the policy because other writers own them.
     #[must_use]
     pub fn foreign(&self) -> Vec<RecordKey> {
         self.foreign.keys().cloned().collect()
     }
 
-    /// Notes that others own the keys in `owned`, and that the other `asked` keys are free. The
-    /// wanted revision changes if that is news.
+    /// Records that other writers own the keys in `owned`, and that the other `asked` keys are
+    /// free. A change of ownership changes the desired revision.
     pub fn learn_owners(&mut self, asked: &[RecordKey], owned: &[Ownership]) {
         let before = self.foreign.clone();
         for key in asked {
@@ -281,7 +281,7 @@ impl Driver {
         }
     }
 
-    /// Where the wanted records come from; `None` before the first compilation.
+    /// The provenance of the desired records; `None` before the first compilation.
     #[must_use]
     pub fn provenances(&self) -> Option<Provenances<'_>> {
         Some(Provenances::new(&self.home, self.compiled.as_ref()?))
@@ -310,13 +310,14 @@ impl Driver {
         self.integrations.why_below(REPLAY_LEVEL).filter(|_| self.names_replay)
     }
 
-    /// An external authority may have issued a certificate before its user existed, so its certificates get no date.
+    /// An external CA may have issued a certificate before its user existed, so it gets no cut-off
+    /// date.
     fn wants_dates(&self, cluster: &ValidatedCluster) -> bool {
         self.knows_dates && cluster.authority_secret.is_none()
     }
 
-    /// Notes the cluster's feature level, which never falls. Returns `true` when that changes what becomes of dated
-    /// certificates or of `Replay`: compile again before the next push.
+    /// Records the cluster's feature level, which never decreases. Returns `true` if that affects
+    /// certificate cut-off dates or `Replay`: recompile before the next push.
     pub fn learn_level(&mut self, survey: &Survey) -> bool {
         let concerns_revoked = self.revoked.learn_level(survey);
         if self.integrations.learn_level(survey) || concerns_revoked {
@@ -328,7 +329,7 @@ impl Driver {
         is_news || self.is_held_back_differently()
     }
 
-    /// Notes the revisions that the brokers enforce.
+    /// Records the revisions that the brokers enforce.
     pub fn observe(&mut self, survey: &Survey, now: Instant) -> Standing {
         self.reports = Reports::of(survey);
         self.list_source = ListSource::of(survey);
@@ -341,7 +342,8 @@ impl Driver {
             self.forget_failure();
             return Standing::Enforced { took: self.behind_since.take().map(|since| now - since) };
         }
-        // Under a stream of edits the brokers never have the newest revision, but the earlier edits are through.
+        // Under continuous edits the brokers never have the latest revision, but they do enforce
+        // the earlier edits.
         if let Some(sent) = self.sent.take_if(|sent| survey.coverage(sent.revision()).is_complete())
         {
             self.enforced.note(&sent, true);
@@ -356,44 +358,46 @@ impl Driver {
         Standing::Behind
     }
 
-    /// Counts the brokers as behind from `now` on, unless they are already. [`Self::observe`] does so only if one answers.
+    /// Marks the brokers as behind since `now`, unless they already are. [`Self::observe`] does so
+    /// only if a broker responds.
     pub fn mark_behind(&mut self, now: Instant) {
         self.behind_since.get_or_insert(now);
     }
 
-    /// The records to push; `None` before the first compilation, and during the delay after a failed push.
+    /// The records to push; `None` before the first compilation and during backoff.
     #[must_use]
     pub fn due(&self, now: Instant) -> Option<&RecordSet> {
         let compiled = self.compiled.as_ref()?;
         self.retry_at.is_none_or(|at| now >= at).then_some(&compiled.records)
     }
 
-    /// Notes the records in which the leader's policy differed from the compiled one. After a start of the operator this shows
-    /// that all other records are enforced, provided that every serving broker in `survey` enforced the leader's policy.
+    /// Stores the keys where the leader's policy differed from the compiled one. After an operator
+    /// restart this proves all other records enforced, provided that every serving broker enforced
+    /// the leader's policy.
     pub fn compared(&mut self, survey: &Survey, differing: &HashSet<RecordKey>) {
         if survey.applied().is_some_and(|applied| survey.coverage(applied).is_complete()) {
             self.enforced.note_differing(differing);
         }
     }
 
-    /// Notes that the brokers have committed the compiled policy.
+    /// Records that the brokers have committed the compiled policy.
     pub fn pushed(&mut self) {
         self.sent = self.compiled.as_ref().map(|compiled| compiled.records.clone());
         self.integrations.stock.is_complete = true;
         self.forget_failure();
     }
 
-    /// Notes a failed push, and delays the next one. `random`, from 0 to 1, picks the jitter.
+    /// Records a failed push and starts the backoff. `random`, from 0 to 1, sets the jitter.
     pub fn push_failed(&mut self, failure: PushFailure, now: Instant, random: f64) {
         self.retry_at =
             Some(now + self.schedule.delay(failure.kind, self.failures_in_a_row, random));
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
-        // Brokers that don't serve yet take no policy either. That is no fault of the push.
+        // Brokers that are not serving yet cannot accept a policy, so this failure is expected.
         let is_expected = failure.kind == FailureKind::NoBroker && self.is_unserved();
         self.failure = (!is_expected).then_some(failure);
     }
 
-    /// Ends the delay after a failed push, because its cause may be gone.
+    /// Cancels the backoff, because the failure's cause may be resolved.
     pub fn retry_now(&mut self) {
         (self.failures_in_a_row, self.retry_at) = (0, None);
     }
@@ -407,19 +411,19 @@ impl Driver {
         self.coverage.as_ref().is_some_and(Coverage::is_empty)
     }
 
-    /// The wanted policy; `None` before the first compilation.
+    /// The desired policy; `None` before the first compilation.
     #[must_use]
     pub fn compiled(&self) -> Option<&CompiledPolicy> {
         self.compiled.as_ref()
     }
 
-    /// The wanted revision; `None` before the first compilation.
+    /// The desired revision; `None` before the first compilation.
     #[must_use]
     pub fn revision(&self) -> Option<Revision> {
         self.compiled().map(CompiledPolicy::revision)
     }
 
-    /// How many brokers enforced the wanted revision at the last survey.
+    /// The number of brokers that enforced the desired revision at the last poll.
     #[must_use]
     pub fn enforced_by(&self) -> usize {
         self.coverage.as_ref().map_or(0, |coverage| coverage.enforced.len())
@@ -443,7 +447,7 @@ impl Driver {
         self.behind_since.map(|since| now - since)
     }
 
-    /// Whether the brokers have been behind for so long that statuses must say so.
+    /// Whether the brokers have been behind for long enough to report it in statuses.
     #[must_use]
     pub fn is_overdue(&self, now: Instant) -> bool {
         self.behind_for(now).is_some_and(|behind| behind >= FRESH)
@@ -454,7 +458,10 @@ impl Driver {
     #[must_use]
     pub fn obstacle(&self) -> Obstacle {
         if self.is_unserved() {
-            return Obstacle { reason: "NoBrokerServes", message: "no broker serves yet".into() };
+            return Obstacle {
+                reason: "NoBrokerServes",
+                message: "no broker is serving yet".into(),
+            };
         }
         if let Some(failure) = &self.failure {
             return Obstacle { reason: failure.reason, message: failure.summary.clone() };
@@ -463,7 +470,7 @@ impl Driver {
         if let Some(coverage) = &self.coverage
             && !coverage.silent.is_empty()
         {
-            message.push_str("; no answer from ");
+            message.push_str("; no response from ");
             message.push_str(&coverage.silent.join(", "));
         }
         Obstacle { reason: "Propagating", message }

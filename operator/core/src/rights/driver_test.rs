@@ -1,4 +1,4 @@
-//! The driver with three simulated brokers, under virtual time.
+//! Tests of the driver with three simulated brokers, under virtual time.
 
 use std::collections::HashSet;
 use std::num::NonZeroU32;
@@ -133,7 +133,7 @@ fn a_deleted_user_is_not_forgotten_while_a_silent_broker_may_know_it() {
     world.survey.silent.push("b-2".into());
     world.observe();
     assert!(!world.report().is_forgotten("old"));
-    assert!(world.driver.obstacle().message.ends_with("no answer from b-2"));
+    assert!(world.driver.obstacle().message.ends_with("no response from b-2"));
     world.survey.silent.clear();
     world.observe();
     assert!(world.report().is_forgotten("old"));

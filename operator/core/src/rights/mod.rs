@@ -1,11 +1,13 @@
-//! Takes a cluster's users and rules from an edit to `Ready`, on Kubernetes and on the local platform. Pure.
+//! Reconciles a cluster's users and ACLs, on Kubernetes and in local mode. Pure.
 //!
-//! The [`Driver`] holds the state and decides. A platform stores objects, credentials and statuses, and repeats these steps:
+//! The [`Driver`] is the state machine. A platform stores objects, credentials and statuses, and
+//! repeats these steps:
 //!
 //! 1. [`Driver::compile`], if an object or a credential has changed, and [`Driver::integrate`].
-//! 2. [`Driver::observe`], with a [`Survey`] of the brokers.
-//! 3. [`Driver::due`] gives the records to send; [`Driver::pushed`] or [`Driver::push_failed`] takes the result.
-//! 4. [`Driver::report`] gives the statuses to write.
+//! 2. [`Driver::observe`], with the polled [`Survey`].
+//! 3. [`Driver::due`] returns the records to send; [`Driver::pushed`] or [`Driver::push_failed`]
+//!    records the result.
+//! 4. [`Driver::report`] returns the statuses to write.
 
 mod driver;
 #[cfg(test)]

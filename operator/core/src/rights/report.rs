@@ -1,4 +1,4 @@
-//! The statuses of a cluster's users and rules at one moment. Pure.
+//! Builds the current statuses of a cluster's users, ACLs and declared objects. Pure.
 
 use jiff::Timestamp;
 use operator_api::user::CertificateReport;
@@ -9,7 +9,7 @@ use crate::kinds::{Object, Reports, Status};
 use crate::policy::{CompiledPolicy, Problem, Progress};
 use crate::user::status::{self as user_status, UserStatusInput};
 
-/// Gives statuses one object at a time, so a platform holds only the batch that it writes.
+/// Builds statuses one at a time, so that a platform keeps only one batch in memory.
 #[derive(Debug)]
 pub struct Report<'a> {
     pub(super) compiled: &'a CompiledPolicy,
@@ -20,12 +20,12 @@ pub struct Report<'a> {
 }
 
 impl Report<'_> {
-    /// Leaves out objects that only wait for the brokers. This saves a write while a change is about to arrive.
+    /// Skips objects that only await enforcement, which saves a write while a change propagates.
     pub fn skip_waiting(&mut self) {
         self.skips_waiting = true;
     }
 
-    /// A user's new status; `None` if `before` stays. `credentials` is the problem with its credentials, if any.
+    /// A user's new status; `None` if unchanged. `credentials` is its credential error, if any.
     #[must_use]
     pub fn user(
         &self,
@@ -45,7 +45,7 @@ impl Report<'_> {
         user_status::changed(&input)
     }
 
-    /// An MqttAcl's new status; `None` if `before` stays.
+    /// An MqttAcl's new status; `None` if unchanged.
     #[must_use]
     pub fn acl(&self, acl: &MqttAcl, before: Option<&MqttAclStatus>) -> Option<MqttAclStatus> {
         let facts = self.compiled.acls.get(acl.metadata.name.as_ref()?);

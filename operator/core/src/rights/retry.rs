@@ -1,4 +1,4 @@
-//! Failed pushes, and the delay before the next try. Pure.
+//! Policy push failures and their retry backoff. Pure.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use broker_backoff::{delay, jittered};
 /// Why a push failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
-    /// No broker answers, or there is no leader.
+    /// No broker is reachable, or there is no leader.
     NoBroker,
     /// The brokers refused the change itself.
     Refused,
@@ -28,7 +28,7 @@ pub struct PushFailure {
     pub detail: String,
 }
 
-/// A platform's delays between failed pushes. The delay doubles with each failure in a row.
+/// A platform's backoff between failed pushes. The delay doubles with each failure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RetrySchedule {
     /// The delay after the first failure.

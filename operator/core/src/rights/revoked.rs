@@ -1,4 +1,4 @@
-//! The serial numbers of `spec.tls.revocation` as a record, and what the brokers say of their list. Pure.
+//! Compiles `spec.tls.revocation` into a record, and tracks the brokers' revocation list. Pure.
 
 use broker_admin_api::{BrokerState, BrokerStatus};
 use broker_policy::{Record, RecordKey};
@@ -9,15 +9,15 @@ use super::Survey;
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Problem, ProblemReason};
 
-/// Begins each problem of this module.
+/// The prefix of every problem message from this module.
 const FIELD: &str = "spec.tls.revocation.certificates";
 
-/// The broker to ask about the list of revoked certificates.
+/// The broker to query for the revocation list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListSource {
     /// The leader's name.
     pub broker: String,
-    /// The mark of its list.
+    /// A value that changes with its revocation list.
     pub mark: u64,
 }
 
@@ -36,12 +36,12 @@ pub(super) struct Declared {
     wanted: Vec<RevokedCertificate>,
     record: Option<Record>,
     problems: Vec<Problem>,
-    /// Whether the brokers enforce the list; `None` until they have said so. The level never falls.
+    /// Whether the brokers support revocation; `None` until they report their feature level.
     pub(super) is_supported: Option<bool>,
 }
 
 impl Declared {
-    /// Returns whether the policy may change. A wrong entry leaves the others in force.
+    /// Returns whether the policy may change. An invalid entry does not affect the others.
     pub(super) fn want(&mut self, wanted: &[RevokedCertificate]) -> bool {
         if self.wanted == wanted {
             return false;
@@ -57,14 +57,14 @@ impl Declared {
                 )),
             }
         }
-        // The schema keeps it far below the size of a record.
+        // The CRD schema keeps the list far below the record size limit.
         let shard = (!entries.is_empty()).then(|| Shard::declared(entries));
         self.record = shard.and_then(|shard| Record::of(&shard).ok());
         self.wanted = wanted.to_vec();
         true
     }
 
-    /// Notes the cluster's feature level. Returns whether the policy may change.
+    /// Records the cluster's feature level. Returns whether the policy may change.
     pub(super) fn learn_level(&mut self, survey: &Survey) -> bool {
         let knows = |status: &BrokerStatus| status.cluster_feature_level >= REVOCATION_LEVEL;
         let before = self.is_supported;

@@ -1,4 +1,4 @@
-//! The brokers' answers at one moment, and the revision that each enforces. Pure.
+//! The polled status of each broker, and the policy revision that it enforces. Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use broker_admin_api::{BrokerState, BrokerStatus, Role};
 use broker_policy::Revision;
 
-/// The result of asking every broker for its status.
+/// The result of polling every broker's status.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    /// The answers, by the broker's name.
+    /// The statuses, by broker name.
     pub answers: BTreeMap<String, BrokerStatus>,
-    /// Brokers that gave no answer, but may have clients.
+    /// Unreachable brokers, which may still have clients.
     pub silent: Vec<String>,
 }
 
 impl Survey {
-    /// How far the serving brokers are with a revision.
+    /// Groups the serving brokers by whether they enforce `revision`.
     #[must_use]
     pub fn coverage(&self, revision: Revision) -> Coverage {
         let revision = revision.to_string();
@@ -31,7 +31,7 @@ impl Survey {
         coverage
     }
 
-    /// The names of the brokers that answered. The leader is first, because a push to it saves a hop.
+    /// The names of the reachable brokers. The leader is first, because pushing to it saves a hop.
     #[must_use]
     pub fn leader_first(&self) -> Vec<&str> {
         let mut answers: Vec<_> = self.answers.iter().collect();
@@ -45,21 +45,21 @@ impl Survey {
         self.leader()?.1.policy.applied_revision.parse().ok()
     }
 
-    /// The name and the answer of the leader with the highest term.
+    /// The name and status of the leader with the highest term.
     pub(super) fn leader(&self) -> Option<(&str, &BrokerStatus)> {
         let leaders = self.answers.iter().filter(|(_, status)| is_leader(status));
         leaders.max_by_key(|(_, status)| status.raft.term).map(|(name, status)| (&**name, status))
     }
 }
 
-/// How far the serving brokers are with one revision.
+/// The serving brokers, grouped by whether they enforce a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// Brokers that enforce it.
     pub enforced: Vec<String>,
     /// Brokers that enforce another one.
     pub pending: Vec<String>,
-    /// Brokers that gave no answer, but may have clients.
+    /// Unreachable brokers, which may still have clients.
     pub silent: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Which versions can follow the running one. Pure.
+//! Version compatibility checks for upgrades and downgrades. Pure.
 
 use operator_api::cluster::PlannedStep;
 use operator_api::latest::MqttCluster;
@@ -6,13 +6,13 @@ use operator_api::latest::MqttCluster;
 use super::history::{Attempt, History, Release};
 use crate::cluster::{Problem, ProblemReason};
 
-/// Major, minor and patch. A suffix says nothing about compatibility.
+/// Major, minor and patch. A suffix does not affect compatibility.
 fn numbers(version: &str) -> Option<(u64, u64, u64)> {
     let version = semver::Version::parse(version.split('-').next()?).ok()?;
     Some((version.major, version.minor, version.patch))
 }
 
-/// Whether a broker program can stand in for a version: it is that version or a later one.
+/// Whether a broker binary's version is `version` or later.
 #[must_use]
 pub fn is_at_least(program: &str, version: &str) -> bool {
     program == version || numbers(version).is_some_and(|version| numbers(program) >= Some(version))
@@ -32,7 +32,7 @@ fn skipped(from: &str, to: &str) -> Option<String> {
 }
 
 impl History {
-    /// Notes the image that the newest spec asks for, and checks its version.
+    /// Records the latest spec's image, and checks its version.
     ///
     /// # Errors
     /// The version can't read the cluster's data, or can't form a cluster with the running one.
@@ -59,8 +59,8 @@ impl History {
             None => Ok(()),
             Some(between) => {
                 let message = format!(
-                    "only successive minor versions form one cluster, and {to} is further from \
-                     {from}: go by way of {between}. If the changelog allows the skip, set \
+                    "only consecutive minor versions can form a cluster, and {to} is too far from \
+                     {from}: roll out {between} first. If the changelog allows the skip, set \
                      spec.rollout.attempt to {}",
                     number.saturating_add(1)
                 );
@@ -86,21 +86,23 @@ impl History {
             return None;
         }
         let (reason, what) = match highest.filter(|_| self.levels.contains_key(version)) {
-            Some(highest) => ("NoWayBack", format!("the level rises from {level} to {highest}")),
-            None => ("NewVersion", format!("{version} may raise the level above {level}")),
+            Some(highest) => {
+                ("NoWayBack", format!("the feature level rises from {level} to {highest}"))
+            }
+            None => ("NewVersion", format!("{version} may raise the feature level above {level}")),
         };
         Some(PlannedStep {
             action: "RaiseFeatureLevel".to_owned(),
             broker: None,
             reason: reason.to_owned(),
             message: format!(
-                "{what}, which closes the way back to older versions; \
-                 spec.rollout.holdFeatureLevel keeps it open"
+                "{what}, which prevents a rollback to older versions; \
+                 spec.rollout.holdFeatureLevel keeps rollback possible"
             ),
         })
     }
 
-    /// The plan's verdict on a change of version that was not refused: a reason, and a sentence.
+    /// The compatibility reason and message that the plan shows for an accepted version change.
     pub(super) fn compatibility(&self, from: &str, to: &str) -> (&'static str, String) {
         if from == to {
             ("Compatible", format!("the version stays {to}"))
@@ -110,7 +112,7 @@ impl History {
             let level = self.level;
             ("CompatibilityUnknown", format!("{to} is older and must read feature level {level}"))
         } else {
-            ("Compatible", format!("{to} can follow {from}"))
+            ("Compatible", format!("{to} is compatible with {from}"))
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Clients are moved away from a broker before it is restarted, so many a second. Pure.
+//! Drains a broker's clients at a limited rate before its restart. Pure.
 
 use broker_admin_api::DrainRequest;
 
 use super::input::Observed;
 use super::planner::{NextStep, Roll, WaitReason};
 
-/// The default pace moves any number of clients within this time.
+/// The default rate drains any number of clients within this time.
 const MOVE_SECONDS: u64 = 600;
 
 /// How many of `clients` are moved each second. `configured` is `rollout.clientsMovedPerSecond`.
@@ -19,8 +19,7 @@ pub fn pace(configured: u32, clients: u64) -> u32 {
 }
 
 impl Roll<'_> {
-    /// A drain whose reason is gone: its broker runs what is wanted by now, or the roll is paused or
-    /// has stopped.
+    /// Cancels a drain if its broker is now up to date, or the rollout is paused or halted.
     pub(super) fn end_drain(&self) -> Option<NextStep> {
         let is_held = self.settings.is_paused || self.halt().is_some();
         let has_no_reason = |broker: &&Observed| {
@@ -30,13 +29,13 @@ impl Roll<'_> {
         Some(NextStep::EndDrain { broker: broker.name.clone() })
     }
 
-    /// Whether it is not settled because it is the next one to be restarted.
+    /// Whether the broker is unsettled because it is being drained for its restart.
     pub(super) fn is_making_way(&self, broker: &Observed) -> bool {
         broker.is_drained_by_operator() && broker.outdated(self.wanted).is_some()
     }
 
-    /// What is done before a broker is restarted; `None`: it has no clients any more, there is no
-    /// other broker for them, or it is too old to say who drains it.
+    /// The drain step before a restart; `None` if the broker has no clients, no other broker can
+    /// accept them, or it is too old to report who requested a drain.
     pub(super) fn move_clients(&self, broker: &Observed) -> Option<NextStep> {
         let status = broker.status.as_ref().ok()?;
         let is_refuge = |other: &Observed| other.name != broker.name && other.is_serving();
@@ -50,7 +49,7 @@ impl Roll<'_> {
         if !status.drain.draining {
             return Some(NextStep::Drain { broker: name.clone() });
         }
-        let message = format!("{} clients are still at {name}", status.connections);
+        let message = format!("{} clients are still connected to {name}", status.connections);
         Some(NextStep::Wait { reason: WaitReason::Draining, message })
     }
 }

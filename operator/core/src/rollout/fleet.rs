@@ -1,7 +1,7 @@
-//! The other clusters of an operator, as one cluster's rollout sees them. Pure.
+//! Coordinates rollouts across an operator's clusters. Pure.
 //!
-//! A namespace stands for a tenant. Its own clusters wait for each other without reserve. Nothing that
-//! one tenant does holds another one up for long.
+//! Each namespace is a tenant. Clusters in one namespace wait for each other unconditionally, but
+//! one tenant can delay another only briefly.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ impl Others<'_> {
     pub const NONE: Self =
         Self { namespace: "", clusters: Vec::new(), limit: 1, are_all_known: true };
 
-    /// Why this cluster can't have a turn now, in words.
+    /// Why this cluster cannot get a rollout slot now.
     pub(super) fn occupied(&self, now: Timestamp) -> Option<String> {
         if !self.are_all_known {
             return Some("the operator is still reading its other namespaces".to_owned());
@@ -43,7 +43,7 @@ impl Others<'_> {
         let names: Vec<&str> = rolling.map(|(name, _)| *name).collect();
         (names.len() >= self.limit).then(|| {
             let (names, limit) = (names.join(", "), self.limit);
-            format!("it is the turn of {names} (concurrentRollouts is {limit})")
+            format!("a rollout is in progress in {names} (concurrentRollouts is {limit})")
         })
     }
 
@@ -58,8 +58,8 @@ impl Others<'_> {
         Some(Problem::new(ProblemReason::ImageFailedElsewhere, message))
     }
 
-    /// Says where a new image failed, unless the user insists on it. An attempt that is raised in all
-    /// clusters at once counts only until it has failed in one.
+    /// Reports where a new image failed, unless the user forces it. An attempt raised in all
+    /// clusters at once forces it only until it fails in one.
     pub(super) fn warning(&self, own: &History, image: &str, attempt: u32) -> Option<String> {
         own.proven.as_ref().filter(|proven| proven.release.image() != image)?;
         let (failed, name) = self.failures(image).into_iter().max()?;
@@ -73,8 +73,8 @@ impl Others<'_> {
         })
     }
 
-    /// The failures of an image that count here, each as its attempt and cluster. Those of other
-    /// tenants count if they are not one tenant's alone, and if the image runs well nowhere.
+    /// The relevant failures of an image, as attempt and cluster. Failures in other tenants count
+    /// only if several tenants have them and the image is healthy nowhere.
     fn failures(&self, image: &str) -> Vec<(u32, &str)> {
         let failures = self.clusters.iter().filter_map(|(name, history)| {
             Some((history.failed.as_ref().filter(|failed| failed.image == image)?.number, *name))

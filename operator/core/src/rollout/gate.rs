@@ -1,5 +1,5 @@
-//! The conditions for a restart that is not urgent: a published plan, an open window and a turn among
-//! the clusters. Pure.
+//! Preconditions for a non-urgent restart: a published plan, an open maintenance window and a
+//! rollout slot. Pure.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use super::input::{Observed, Settings};
 use super::planner::{NextStep, Roll, WaitReason};
 use super::supervisor::Situation;
 
-/// A turn allows this much for one broker, beside its drain, deadline and stable time.
+/// A slot's margin per broker, on top of its drain time, deadline and stable time.
 const TURN_MARGIN: SignedDuration = SignedDuration::from_mins(2);
-/// No setting lets a cluster hold the others up for longer without progress.
+/// The longest that a cluster can keep its slot without progress, whatever its settings.
 const TURN_MAX: SignedDuration = SignedDuration::from_hours(1);
-/// After its turn ran out, a cluster stands back for some passes of the waiting ones.
+/// After its slot expires, a cluster yields long enough for the waiting ones to reconcile.
 const STAND_BACK: SignedDuration = SignedDuration::from_secs(30);
-/// A certificate expires soon in the last tenth of its life, and at most this long before its end.
+/// A certificate expires soon in the last tenth of its lifetime, capped at this duration.
 const EXPIRES_SOON: Duration = Duration::from_hours(24);
 
 impl Situation<'_> {
-    /// Lets a step pass, or says why it waits. A step that passes takes a turn.
+    /// Returns the step and acquires a rollout slot, or returns the reason to wait.
     pub(super) fn gate(&self, roll: &Roll<'_>, history: &mut History, step: NextStep) -> NextStep {
         let (NextStep::Drain { broker }
         | NextStep::TransferLeadership { broker, .. }
@@ -42,7 +42,10 @@ impl Situation<'_> {
         if is_published {
             return step;
         }
-        NextStep::Wait { reason: WaitReason::Planned, message: "the rollout begins".to_owned() }
+        NextStep::Wait {
+            reason: WaitReason::Planned,
+            message: "the rollout is starting".to_owned(),
+        }
     }
 
     fn hold(&self, history: &mut History) -> Option<(WaitReason, String)> {
@@ -57,13 +60,15 @@ impl Situation<'_> {
         history.turn.take_if(|turn| self.now.duration_since(turn.until) >= STAND_BACK);
         let message = match history.turn {
             Some(turn) if turn.until > self.now => return None,
-            Some(_) => "its turn ran out without progress, so other clusters go first".to_owned(),
+            Some(_) => {
+                "its rollout slot expired without progress, so other clusters go first".to_owned()
+            }
             None => self.others.occupied(self.now)?,
         };
         Some((WaitReason::OtherClustersFirst, message))
     }
 
-    /// Extends the turn after each replaced broker, and gives it up when it is of no use.
+    /// Extends the slot after each replaced broker, and releases it when it is not needed.
     pub(super) fn tend_turn(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
         use WaitReason::{ImageFailedElsewhere, Paused, WindowClosed};
         history.turn = match step {
@@ -84,8 +89,8 @@ impl Situation<'_> {
             let length = parts.into_iter().fold(TURN_MARGIN, SignedDuration::saturating_add);
             self.now.checked_add(length.min(TURN_MAX)).unwrap_or(Timestamp::MAX)
         };
-        // Other tenants wait by the defaults, and not for a release that the user chose. A restart
-        // that the operator causes may fail everywhere, so they wait for its deadline too.
+        // Other tenants wait according to the default settings, and not for a user-chosen release.
+        // An operator-caused restart may fail everywhere, so they also wait for its deadline.
         let mut usual = Settings::default();
         if self.is_new(history) {
             usual.ready_within = SignedDuration::ZERO;

@@ -1,4 +1,4 @@
-//! Maintenance windows, and turns among clusters.
+//! Tests of maintenance windows and rollout slots.
 
 use broker_admin_api::ServedCertificate;
 
@@ -51,7 +51,10 @@ fn a_bad_window_or_deadline_says_what_to_change() {
     for (rollout, advice) in [
         ("maintenanceWindows: [{schedule: '0 3 30 2 *', duration: 1h}]", "never fires"),
         ("maintenanceWindows: [{schedule: '@daily', duration: 0s}]", "[0]: duration must be"),
-        ("maintenanceWindows: [{schedule: '@daily', duration: 1h, timeZone: X}]", "no time zone"),
+        (
+            "maintenanceWindows: [{schedule: '@daily', duration: 1h, timeZone: X}]",
+            "not a time zone",
+        ),
         ("progressDeadline: 0s", "progressDeadline must be"),
     ] {
         let spec = format!("{{version: 0.1.0, rollout: {{{rollout}}}}}");
@@ -64,7 +67,7 @@ fn a_cluster_waits_for_the_one_that_rolls_until_that_is_paused() {
     let (mut first, mut second) = (Supervised::begun(3, NEXT), Supervised::edited(3, NEXT));
     second.other = first.history.clone();
     assert_eq!(second.after(0), "OtherClustersFirst");
-    says(&second.status.plan[0].message, "the turn of iot/other");
+    says(&second.status.plan[0].message, "in progress in iot/other");
     first.object.spec.rollout.paused = true;
     first.step();
     second.other = first.history;

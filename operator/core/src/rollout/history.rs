@@ -1,5 +1,5 @@
-//! The facts about a cluster's rollouts that its brokers can't tell. A platform stores them before it
-//! acts on them. Pure.
+//! Rollout state that cannot be derived from the brokers. A platform persists it before acting on
+//! it. Pure.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use serde_json::{Map, Value};
 use super::input::Observed;
 use super::trial::{Failure, Suspect};
 
-/// How many versions' feature levels are kept. The lowest level goes first.
+/// How many versions' feature levels are kept. The lowest level is evicted first.
 const LEVELS_MAX: usize = 16;
 
-/// The fields of a spec that go back together: an old version may refuse the new one's settings.
+/// The spec fields that are rolled back together, as an old version may reject new settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Release {
@@ -28,7 +28,7 @@ pub struct Release {
 }
 
 impl Release {
-    /// The release that a spec asks for.
+    /// The release in a spec.
     #[must_use]
     pub fn of(spec: &MqttClusterSpec) -> Self {
         Self {
@@ -45,7 +45,7 @@ impl Release {
     }
 }
 
-/// The last release that all brokers ran well.
+/// The last release that was healthy on all brokers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Proven {
     pub(super) release: Release,
@@ -53,7 +53,7 @@ pub(super) struct Proven {
     pub(super) level: u32,
 }
 
-/// A release that was taken back.
+/// A release that was rolled back.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Reverted {
     pub(super) release: Release,
@@ -74,12 +74,12 @@ pub(super) struct Turn {
     /// How many brokers were outdated when it was last extended.
     pub(super) outdated: usize,
     pub(super) until: Timestamp,
-    /// Until when clusters of other namespaces wait for it; `None` in a turn of an earlier operator.
+    /// Until when other namespaces wait for the slot; `None` if an older operator wrote it.
     #[serde(default, rename = "forOthers")]
     pub(super) for_others: Option<Timestamp>,
 }
 
-/// The memory of one cluster's rollouts. It doesn't change while the cluster is idle.
+/// One cluster's rollout history. It does not change while the cluster is idle.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct History {
@@ -89,12 +89,12 @@ pub struct History {
     /// The old brokers' counters when the first new broker appeared.
     pub(super) baseline: BTreeMap<String, Connects>,
     pub(super) suspect: Option<Suspect>,
-    /// Whether the rollout waits for a window or a person, after its new brokers have settled.
+    /// Whether the rollout awaits a window or user action, after its new brokers have settled.
     pub(super) is_resting: bool,
     /// An outdated broker that is ready but not settled, and since when.
     pub(super) straggler: Option<(String, Timestamp)>,
     pub(super) reverted: Option<Reverted>,
-    /// The image of the newest spec, when it was first asked for.
+    /// The latest spec's image, with the attempt at which it was first requested.
     pub(super) asked: Option<Attempt>,
     /// The last image that failed here. It warns other clusters until it works here.
     pub(super) failed: Option<Attempt>,
@@ -106,20 +106,20 @@ pub struct History {
 }
 
 impl History {
-    /// Notes the newest valid spec. Another release or attempt ends a revert.
+    /// Records the latest valid spec. A new release or attempt clears a rollback.
     pub fn accept(&mut self, spec: &MqttClusterSpec) {
         self.reverted.take_if(|reverted| {
             reverted.release != Release::of(spec) || reverted.attempt != spec.rollout.attempt
         });
     }
 
-    /// Whether the spec's release was taken back.
+    /// Whether the spec's release was rolled back.
     #[must_use]
     pub fn is_reverted(&self) -> bool {
         self.reverted.is_some()
     }
 
-    /// The last version that all brokers ran well.
+    /// The last version that was healthy on all brokers.
     #[must_use]
     pub fn proven_version(&self) -> Option<&str> {
         self.proven.as_ref().map(|proven| proven.release.version.as_str())
@@ -137,7 +137,7 @@ impl History {
         self.proven.as_ref().map(|proven| proven.level)
     }
 
-    /// A copy of the cluster with the last release that all brokers ran well, if there is one.
+    /// A copy of the cluster with the last known good release, if there is one.
     #[must_use]
     pub fn with_proven(&self, cluster: &MqttCluster) -> MqttCluster {
         let mut cluster = cluster.clone();
@@ -159,7 +159,7 @@ impl History {
         self.proven.as_ref().filter(|proven| proven.level < self.level)
     }
 
-    /// Notes the feature levels that the brokers report.
+    /// Records the feature levels that the brokers report.
     pub(super) fn note_levels(&mut self, observed: &[Observed]) {
         for status in observed.iter().filter_map(|broker| broker.status.as_ref().ok()) {
             self.level = self.level.max(status.cluster_feature_level);

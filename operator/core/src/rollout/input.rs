@@ -1,4 +1,4 @@
-//! What the rollout planner is told. Pure data.
+//! The input types of the rollout planner. Pure data.
 
 use broker_admin_api::{BrokerState, BrokerStatus, Role};
 use jiff::{SignedDuration, Timestamp};
@@ -6,39 +6,37 @@ use jiff::{SignedDuration, Timestamp};
 use crate::cluster::ValidatedCluster;
 use crate::membership::ObservedBroker;
 
-/// What every broker shall run.
+/// The desired state of every broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
-    /// How many brokers there shall be: the first of those observed. The others are on their way
-    /// out; they may vote still.
+    /// The desired broker count. Higher ordinals are being removed, but may still be voters.
     pub brokers: usize,
     /// The broker's version.
     pub version: String,
-    /// Names what a broker is started from (pod template, configuration file): brokers with another
-    /// one are out of date. Empty: not known yet, so that the version alone tells.
+    /// Identifies the pod template and configuration. A broker with another value is outdated. If
+    /// empty, it is not known yet and only versions are compared.
     pub template: String,
-    /// The policy revision that a settled broker enforces; `None`: not asked for.
+    /// The policy revision that a settled broker must enforce, if any.
     pub policy_revision: Option<String>,
-    /// Whether the membership is as wanted; while it is not, nothing is restarted but what does not
-    /// work.
+    /// Whether the membership matches the spec. Until it does, only failed brokers are restarted.
     pub is_membership_aligned: bool,
 }
 
-/// How a roll is done.
+/// The rollout settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// Whether nothing shall be restarted.
+    /// Whether restarts are paused.
     pub is_paused: bool,
-    /// How long a broker must have been ready before the next one is taken.
+    /// How long a broker must be ready before the next one is restarted.
     pub minimum_stable: SignedDuration,
-    /// How long a broker may take to become ready before the roll stops.
+    /// How long a broker may take to become ready before the rollout halts.
     pub ready_within: SignedDuration,
     /// How many clients a drain moves each second; 0: the default [`pace`](super::pace).
     pub clients_per_second: u32,
 }
 
 impl Settings {
-    /// What a cluster asks for.
+    /// The settings in a cluster's spec.
     #[must_use]
     pub fn of(cluster: &ValidatedCluster) -> Self {
         let default = Self::default();
@@ -52,7 +50,7 @@ impl Settings {
         }
     }
 
-    /// How long it takes to move so many clients.
+    /// The time needed to drain `clients`.
     pub(super) fn drain_time(&self, clients: u64) -> SignedDuration {
         let seconds = clients.div_ceil(super::pace(self.clients_per_second, clients).into());
         SignedDuration::from_secs(seconds.try_into().unwrap_or(i64::MAX))
@@ -70,14 +68,14 @@ impl Default for Settings {
     }
 }
 
-/// One broker as it is found.
+/// The observed state of one broker.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Observed {
     /// Its name.
     pub name: String,
-    /// What runs under this name; `None`: nothing does.
+    /// Its pod or process, if any.
     pub instance: Option<Instance>,
-    /// What the broker says of itself, or why it does not, in words.
+    /// Its reported status, or the request error.
     pub status: Result<BrokerStatus, String>,
 }
 
@@ -88,7 +86,7 @@ pub struct Instance {
     pub version: String,
     /// The template it was started from.
     pub template: String,
-    /// Whether it works.
+    /// Its readiness.
     pub readiness: Readiness,
     /// Whether it is being stopped.
     pub is_terminating: bool,
@@ -96,17 +94,17 @@ pub struct Instance {
     pub failure: Option<String>,
 }
 
-/// Whether a broker works, and since when it does or doesn't.
+/// A broker's readiness, with the time of the last transition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
-    /// It has been ready since then.
+    /// Ready since this time.
     Ready(Timestamp),
-    /// It has not been ready since then: the moment at which it was started or ceased to be.
+    /// Unready since this time, when it started or lost readiness.
     Unready(Timestamp),
 }
 
 impl Observed {
-    /// What the membership planner is told of it.
+    /// Converts it to the membership planner's input.
     #[must_use]
     pub fn for_membership(&self, now: Timestamp) -> ObservedBroker {
         let readiness = self.instance.as_ref().map(|instance| instance.readiness);
@@ -120,18 +118,18 @@ impl Observed {
         }
     }
 
-    /// Whether the operator has it move its clients away.
+    /// Whether the operator is draining it.
     pub(super) fn is_drained_by_operator(&self) -> bool {
         self.status.as_ref().is_ok_and(|status| status.drain.is_by_operator())
             && self.instance.as_ref().is_some_and(|instance| !instance.is_terminating)
     }
 
-    /// Whether it moves its clients away, by whomever's wish.
+    /// Whether it is draining, regardless of who requested that.
     pub(super) fn is_draining(&self) -> bool {
         self.status.as_ref().is_ok_and(|status| status.state == BrokerState::Draining)
     }
 
-    /// How many clients it has; 0 if it doesn't say.
+    /// Its client count; 0 if unknown.
     pub(super) fn clients(&self) -> u64 {
         self.status.as_ref().map_or(0, |status| status.connections)
     }
@@ -153,7 +151,7 @@ impl Observed {
         differs.then_some(super::RestartReason::TemplateChanged)
     }
 
-    /// Whether the platform has seen it become ready: what the broker says of itself may be ahead of that.
+    /// Whether the platform reports it ready. This may lag behind the broker's own status.
     pub(crate) fn is_ready_for_platform(&self) -> bool {
         let readiness = self.instance.as_ref().map(|instance| instance.readiness);
         matches!(readiness, Some(Readiness::Ready(_)))
@@ -163,7 +161,7 @@ impl Observed {
         self.status.as_ref().is_ok_and(|status| status.raft.role == Role::Leader)
     }
 
-    /// What keeps it from being settled, in words; `None`: it is.
+    /// Why it is not settled; `None` if it is.
     pub(super) fn unsettled(
         &self,
         wanted: &Wanted,
@@ -182,7 +180,7 @@ impl Observed {
             Readiness::Ready(since) => since,
         };
         let status = match &self.status {
-            Err(problem) => return Some(format!("does not answer: {problem}")),
+            Err(problem) => return Some(format!("is unreachable: {problem}")),
             Ok(status) => status,
         };
         if let Some(what) = unsettled_status(status, wanted) {

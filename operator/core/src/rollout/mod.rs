@@ -1,20 +1,18 @@
-//! Which broker is restarted next, and when: the plan by which a new version or configuration
-//! reaches every broker without taking one that the quorum needs. Pure.
+//! Plans rolling updates of the version or configuration without losing the quorum. Pure.
 //!
-//! [`next_step`] is asked again after every step and derives everything anew; it remembers nothing.
-//! The rules:
+//! [`next_step`] is stateless: call it again after every step. The rules:
 //!
-//! - A broker that is out of date and does not work may be replaced at once: a bad version is healed
-//!   by a good one, whatever state it left behind.
-//! - Otherwise one broker at a time, and only when all are settled: ready, caught up, enforcing the
-//!   wanted policy, and that for a while.
-//! - Never one without which the voters that are alive would lose their majority.
-//! - The leader last, after it has handed over.
-//! - Its clients are moved to the others before it is restarted, where there are others.
-//! - A broker that was brought up to date and does not become ready stops the roll.
+//! - An outdated broker that has failed may be replaced immediately, so that a good version can
+//!   always replace a bad one.
+//! - Otherwise brokers restart one at a time, and only when all are *settled*: ready, caught up and
+//!   enforcing the desired policy for the minimum stable time.
+//! - A broker that the quorum needs is never restarted.
+//! - The leader restarts last, after transferring leadership.
+//! - A broker is drained before its restart, if there are other brokers.
+//! - An updated broker that does not become ready halts the rollout.
 //!
-//! [`Situation::decide`] stands above the planner and has a [`History`]. It takes a failed release
-//! back, and lets a restart that is not urgent wait for its plan, its window and its turn.
+//! [`Situation::decide`] wraps the planner and keeps a [`History`]. It rolls back a failed release,
+//! and delays a non-urgent restart until it has a published plan, an open window and a slot.
 
 mod compatibility;
 mod drain;

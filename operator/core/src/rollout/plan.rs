@@ -1,4 +1,4 @@
-//! The plan for people: what will be done, to which broker and why, before it is done. Pure.
+//! Builds `status.plan`, the preview of a rollout's remaining steps. Pure.
 
 use jiff::SignedDuration;
 use operator_api::cluster::PlannedStep;
@@ -11,8 +11,8 @@ use super::planner::{NextStep, RestartReason, Roll};
 const RESTART: SignedDuration = SignedDuration::from_secs(10);
 
 impl Roll<'_> {
-    /// The remaining steps as `status.plan` shows them; empty when every broker is up to date. The
-    /// first says why it waits. The last has the verdict on the versions, and the total time.
+    /// The remaining steps; empty if every broker is up to date. The first step includes any reason
+    /// to wait. The last reports version compatibility and the total time.
     pub(super) fn plan(&self, next: &NextStep, history: &History) -> Vec<PlannedStep> {
         let mut order: Vec<(&Observed, RestartReason)> = self.broken().collect();
         for next in self.in_order() {
@@ -40,7 +40,7 @@ impl Roll<'_> {
         }
         let Some(first) = steps.first_mut() else { return steps };
         let holds = match next {
-            NextStep::Wait { message, .. } => Some(format!("waits: {message}")),
+            NextStep::Wait { message, .. } => Some(format!("waiting: {message}")),
             NextStep::Halt { message, .. } => Some(format!("stopped: {message}")),
             _ => None,
         };
@@ -55,7 +55,7 @@ impl Roll<'_> {
             action: "Finish".to_owned(),
             broker: None,
             reason: reason.to_owned(),
-            message: format!("{verdict}; about {total:#} in all"),
+            message: format!("{verdict}; about {total:#} in total"),
         });
         steps
     }

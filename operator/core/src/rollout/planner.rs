@@ -1,4 +1,4 @@
-//! The decision: from what is wanted and what is observed to one step. Pure.
+//! Derives the next rollout step from the desired and observed state. Pure.
 
 use broker_admin_api::{NodeId, Role};
 use jiff::{SignedDuration, Timestamp};
@@ -10,55 +10,55 @@ use crate::membership::majority;
 /// an election, in which healthy brokers are unready too.
 const UNREADY_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
-/// The next act, at most one.
+/// The next rollout step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NextStep {
     /// Every broker is up to date and settled.
     Done,
     /// Nothing can be done now.
     Wait {
-        /// Why, as one word.
+        /// The condition reason.
         reason: WaitReason,
-        /// What is waited for, in words.
+        /// The condition message.
         message: String,
     },
-    /// Have a broker move its clients to the others: it is the next to be restarted.
+    /// Drain the broker that restarts next.
     Drain {
         /// The broker.
         broker: String,
     },
-    /// Let clients in again: the broker is not to be restarted any more.
+    /// Cancel a drain, because the broker is no longer due for a restart.
     EndDrain {
         /// The broker.
         broker: String,
     },
-    /// Hand leadership over: the leader is the next to be restarted.
+    /// Transfer leadership, because the leader restarts next.
     TransferLeadership {
         /// The leader.
         broker: String,
-        /// Who shall lead.
+        /// The new leader.
         to: NodeId,
     },
-    /// Stop this broker and start it anew.
+    /// Restart this broker.
     Restart {
         /// The broker.
         broker: String,
         /// Why it is restarted.
         reason: RestartReason,
     },
-    /// Nothing will be done until the wanted state or the broker changes.
+    /// The rollout is halted until the desired state or the broker changes.
     Halt {
-        /// The broker that stops the roll.
+        /// The broker that halts the rollout.
         broker: String,
-        /// Why, as one word.
+        /// The condition reason.
         reason: HaltReason,
-        /// What is wrong and what to change, in words.
+        /// The condition message, with the remedy.
         message: String,
     },
 }
 
 impl NextStep {
-    /// The step as Events and metrics name it; of a restart, its reason.
+    /// The step's name in Events and metrics. For a restart, this is its reason.
     #[must_use]
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -76,7 +76,7 @@ impl NextStep {
 /// Why a broker is restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RestartReason {
-    /// It runs another version than the wanted one.
+    /// It does not run the desired version.
     VersionChanged,
     /// It was started from another pod template or configuration.
     TemplateChanged,
@@ -91,9 +91,9 @@ pub enum WaitReason {
     BrokerNotSettled,
     /// The membership is being changed.
     MembershipChanging,
-    /// Without the next broker the voters would lose their majority.
+    /// Restarting the next broker would break the quorum.
     QuorumNeedsBroker,
-    /// No broker leads.
+    /// There is no leader.
     NoLeader,
     /// The next broker still has clients.
     Draining,
@@ -101,25 +101,25 @@ pub enum WaitReason {
     Planned,
     /// No maintenance window is open.
     WindowClosed,
-    /// Other clusters have the turns.
+    /// Other clusters occupy all rollout slots.
     OtherClustersFirst,
     /// The image failed in another cluster.
     ImageFailedElsewhere,
 }
 
-/// Why a roll stops.
+/// Why a rollout halts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum HaltReason {
-    /// A broker that was brought up to date does not become ready.
+    /// An updated broker does not become ready.
     BrokerNotReady,
-    /// A broker that was brought up to date turns clients away.
+    /// An updated broker rejects clients.
     ClientsRefused,
-    /// The platform can't have the wanted version.
+    /// The desired version is not available on the platform.
     VersionNotAvailable,
 }
 
 impl RestartReason {
-    /// The reason as conditions, Events and metrics name it.
+    /// The reason for conditions, Events and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -130,7 +130,7 @@ impl RestartReason {
 }
 
 impl WaitReason {
-    /// The reason as conditions, Events and metrics name it.
+    /// The reason for conditions, Events and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -149,7 +149,7 @@ impl WaitReason {
 }
 
 impl HaltReason {
-    /// The reason as conditions, Events and metrics name it.
+    /// The reason for conditions, Events and metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -160,10 +160,10 @@ impl HaltReason {
     }
 }
 
-/// The next step towards every broker running what is wanted.
+/// The next step towards the desired state on every broker.
 ///
-/// `observed` holds every broker, by ordinal: the wanted ones, then those that leave. Do what it
-/// says and ask again.
+/// `observed` lists all brokers by ordinal, including departing ones. Execute the step and call
+/// this again.
 #[must_use]
 pub fn next_step(
     wanted: &Wanted,
@@ -190,9 +190,9 @@ pub fn next_step(
 
 pub(super) struct Roll<'a> {
     pub(super) wanted: &'a Wanted,
-    /// Every broker, those that leave as well: whoever votes counts.
+    /// All brokers, including departing ones, which may still be voters.
     all: &'a [Observed],
-    /// The wanted ones.
+    /// The desired brokers.
     pub(super) observed: &'a [Observed],
     pub(super) settings: &'a Settings,
     pub(super) now: Timestamp,
@@ -227,14 +227,13 @@ impl<'a> Roll<'a> {
         })
     }
 
-    /// A broker that is out of date and does not work: replaced at once, unless the voters that
-    /// are alive need it.
+    /// Replaces an outdated, failed broker immediately, unless the quorum needs it.
     pub(super) fn replace_broken(&self) -> Option<NextStep> {
         let (broker, reason) = self.broken().find(|(broker, _)| self.may_go(broker))?;
         Some(NextStep::Restart { broker: broker.name.clone(), reason })
     }
 
-    /// Outdated brokers that don't work, those that don't even answer first.
+    /// The outdated brokers that have failed, unreachable ones first.
     pub(super) fn broken(&self) -> impl Iterator<Item = (&'a Observed, RestartReason)> {
         let mut broken: Vec<_> =
             self.outdated().filter(|(broker, _)| self.is_broken(broker)).collect();
@@ -255,8 +254,7 @@ impl<'a> Roll<'a> {
         }
     }
 
-    /// Whether the voters keep the majority they have without this broker; also when they have
-    /// none that could be lost.
+    /// Whether the quorum survives without this broker, or is already lost.
     pub(super) fn may_go(&self, broker: &Observed) -> bool {
         let Some((voters, alive)) = self.voters() else { return true };
         let is_alive = alive.contains(&broker.name.as_str());
@@ -266,8 +264,8 @@ impl<'a> Roll<'a> {
         voters == 1 || alive.len() > majority(voters)
     }
 
-    /// How many voters the leader's membership has, and the names of those that answer and are
-    /// not being stopped. `None`: no broker leads.
+    /// The leader's voter count, and the names of the voters that are reachable and not
+    /// terminating; `None` without a leader.
     fn voters(&self) -> Option<(usize, Vec<&'a str>)> {
         let leader = self
             .all
@@ -307,7 +305,7 @@ impl<'a> Roll<'a> {
             reason: HaltReason::BrokerNotReady,
             message: format!(
                 "broker {} does not become ready with version {}: {problem}; set spec.version (or \
-                 what else was changed) to one that works",
+                 any other changed field) to a working value",
                 broker.name, instance.version
             ),
         })
@@ -332,7 +330,7 @@ impl<'a> Roll<'a> {
         Some(NextStep::Wait { reason: WaitReason::BrokerNotSettled, message })
     }
 
-    /// All are settled: the next in order.
+    /// The step for the next outdated broker, once all are settled.
     fn take_next(&self) -> NextStep {
         if !self.wanted.is_membership_aligned {
             let message = "the membership is being changed".to_owned();
@@ -342,11 +340,11 @@ impl<'a> Roll<'a> {
             return NextStep::Done;
         };
         let Some((voters, _)) = self.voters() else {
-            let message = "no broker leads".to_owned();
+            let message = "there is no Raft leader".to_owned();
             return NextStep::Wait { reason: WaitReason::NoLeader, message };
         };
         if !self.may_go(broker) {
-            let message = format!("without {} the voters would lose their majority", broker.name);
+            let message = format!("without {} the cluster would lose its quorum", broker.name);
             return NextStep::Wait { reason: WaitReason::QuorumNeedsBroker, message };
         }
         match self.heir(broker) {
@@ -359,8 +357,8 @@ impl<'a> Roll<'a> {
         }
     }
 
-    /// The outdated brokers in the order in which they are taken: one that makes way already, then
-    /// the highest ordinal first, the leader last.
+    /// The outdated brokers in restart order: one that is already draining, then by descending
+    /// ordinal, with the leader last.
     pub(super) fn in_order(&self) -> Vec<(&'a Observed, RestartReason)> {
         let mut outdated: Vec<_> = self.outdated().collect();
         outdated.reverse();
@@ -368,8 +366,7 @@ impl<'a> Roll<'a> {
         outdated
     }
 
-    /// Who leads after `leader`: of the other voters that are settled, the one that is up to date
-    /// and furthest.
+    /// The next leader: a settled voter, preferably updated and with the most recent log.
     pub(super) fn heir(&self, leader: &Observed) -> Option<NodeId> {
         let members = &leader.status.as_ref().ok()?.raft.members;
         self.observed

@@ -1,4 +1,4 @@
-//! The rollout planner, case by case.
+//! Unit tests of the rollout planner.
 
 use broker_admin_api::Role;
 use jiff::{SignedDuration, Timestamp};
@@ -191,7 +191,7 @@ fn clients_are_moved_away_before_their_broker_is_restarted() {
     roll.pass(SignedDuration::from_mins(20));
     let step = roll.next_step();
     assert_eq!(wait_reason(&step), WaitReason::Draining);
-    assert!(format!("{step:?}").contains("25 clients are still at b-2"), "{step:?}");
+    assert!(format!("{step:?}").contains("25 clients are still connected to b-2"), "{step:?}");
     let taken = roll.run_to_the_end();
     let expected = ["b-2", "drain b-1", "b-1", "transfer from b-0", "drain b-0", "b-0"];
     assert_eq!(taken, expected);
@@ -300,9 +300,10 @@ fn the_plan_lists_every_step_with_its_reason_and_what_the_first_waits_for() {
         "Finish - Compatible",
     ];
     assert_eq!(listed, expected);
-    let first = "from 0.1.0 to 0.2.0; clients: 4000; about 40s; waits: spec.rollout.paused is set";
+    let first =
+        "from 0.1.0 to 0.2.0; clients: 4000; about 40s; waiting: spec.rollout.paused is set";
     assert_eq!(steps[0].message, first);
-    assert_eq!(steps[4].message, "0.2.0 can follow 0.1.0; about 1m 20s in all");
+    assert_eq!(steps[4].message, "0.2.0 is compatible with 0.1.0; about 1m 20s in total");
 }
 
 #[test]

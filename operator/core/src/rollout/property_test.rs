@@ -1,5 +1,5 @@
-//! The rollout planner against brokers that fail in every order: it never takes a broker that the
-//! quorum needs ([`Roll::take`] checks), and when the faults end every broker runs what is wanted.
+//! Property tests of the rollout planner under random failures. It never breaks the quorum
+//! ([`Roll::take`] checks), and converges after the faults stop.
 
 use proptest::prelude::*;
 

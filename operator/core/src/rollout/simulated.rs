@@ -1,4 +1,4 @@
-//! A roll that exists only in memory: brokers that are restarted and become ready. For tests.
+//! A simulated rollout for tests, with brokers that restart and become ready.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -9,7 +9,7 @@ pub(super) fn seconds(count: i64) -> SignedDuration {
     SignedDuration::from_secs(count)
 }
 
-/// What runs under a broker's name.
+/// A simulated broker process.
 #[derive(Debug, Clone)]
 pub(super) struct Running {
     pub(super) version: String,
@@ -19,7 +19,7 @@ pub(super) struct Running {
     pub(super) failure: Option<String>,
 }
 
-/// A cluster and what is wanted of it.
+/// A cluster and its desired state.
 #[derive(Debug, Clone)]
 pub(super) struct Roll {
     pub(super) cluster: SimulatedCluster,
@@ -30,7 +30,7 @@ pub(super) struct Roll {
 }
 
 impl Roll {
-    /// `count` brokers that have long run what is wanted; `b-0` leads.
+    /// `count` settled, up-to-date brokers, with `b-0` as the leader.
     pub(super) fn settled(count: usize) -> Self {
         let running = Running {
             version: "0.1.0".to_owned(),
@@ -105,7 +105,7 @@ impl Roll {
         self.brokers[at].failure = None;
     }
 
-    /// Does what the planner says. Panics when it takes a broker that the quorum needs.
+    /// Executes a step. Panics if it breaks the quorum.
     pub(super) fn take(&mut self, step: &NextStep) {
         match step {
             NextStep::Restart { broker, .. } => {
@@ -148,8 +148,7 @@ impl Roll {
         self.cluster.brokers.iter().position(|broker| broker.name == name).unwrap()
     }
 
-    /// Rolls until nothing is left to do, each broker becoming ready after 3 s; what was taken,
-    /// in order.
+    /// Completes the rollout and returns its steps. Each broker becomes ready after 3 s.
     pub(super) fn run_to_the_end(&mut self) -> Vec<String> {
         let mut taken = Vec::new();
         for _ in 0..2_000 {

@@ -1,4 +1,4 @@
-//! `spec.rollout`, validated. Pure.
+//! Validates `spec.rollout`. Pure.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use super::history::Release;
 use super::window::Windows;
 use crate::cluster::validate::Reader;
 
-/// How brokers are replaced.
+/// The validated rolling update settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValidatedRollout {
-    /// Whether nothing disruptive may be done.
+    /// Whether disruptive actions are suspended.
     pub paused: bool,
     /// Clients asked to reconnect each second; 0: the default [`pace`](super::pace).
     pub clients_moved_per_second: u32,
-    /// Whether the load is evened out.
+    /// Whether clients are rebalanced.
     pub rebalance: bool,
-    /// How long a replaced broker must be well.
+    /// How long a replaced broker must stay healthy.
     pub minimum_stable: Duration,
     /// How long it may take to become ready; more than zero.
     pub progress_deadline: Duration,
-    /// What is done when it doesn't become well.
+    /// The action to take if it does not become healthy.
     pub on_failure: OnFailure,
     /// The user's count of attempts.
     pub attempt: u32,
@@ -30,7 +30,7 @@ pub struct ValidatedRollout {
     pub holds_level: bool,
     /// When brokers may be restarted.
     pub windows: Windows,
-    /// The fields that a revert would restore.
+    /// The fields that a rollback would restore.
     pub release: Release,
 }
 
@@ -39,7 +39,10 @@ impl ValidatedRollout {
         let rollout = &spec.rollout;
         let deadline = read.duration("rollout.progressDeadline", &rollout.progress_deadline);
         if deadline.is_zero() {
-            read.note("rollout.progressDeadline must be time enough to start, such as 5m".into());
+            read.note(
+                "rollout.progressDeadline must be long enough for a broker to start, such as 5m"
+                    .into(),
+            );
         }
         Self {
             paused: rollout.paused,

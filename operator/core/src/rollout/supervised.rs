@@ -1,4 +1,4 @@
-//! A simulated roll with a spec, a history and a status, driven as a platform does it. For tests.
+//! A test harness that drives a simulated rollout with a spec, a history and a status.
 
 use broker_admin_api::{Connects, ServedCertificate};
 use operator_api::MqttClusterStatus;
@@ -14,7 +14,7 @@ pub(super) struct Supervised {
     pub(super) object: MqttCluster,
     pub(super) history: History,
     pub(super) status: MqttClusterStatus,
-    /// The namespace that it takes itself to be in.
+    /// The cluster's namespace.
     pub(super) namespace: &'static str,
     /// The history of `iot/other`.
     pub(super) other: History,
@@ -59,7 +59,7 @@ impl Supervised {
         self.step();
     }
 
-    /// The step after so many seconds, in short.
+    /// A summary of the step after `time` seconds.
     pub(super) fn after(&mut self, time: i64) -> String {
         self.roll.pass(seconds(time));
         match self.step() {
@@ -70,7 +70,7 @@ impl Supervised {
         }
     }
 
-    /// Decides until the history stands, and takes the step.
+    /// Decides repeatedly until the history is stable, then executes the step.
     pub(super) fn step(&mut self) -> NextStep {
         for _ in 0..5 {
             self.history.check(&self.object).unwrap();

@@ -1,4 +1,4 @@
-//! A whole rollout: the planner's step, the verdict on the new release, and the way back. Pure.
+//! Supervises a rollout: runs the planner, checks the new release and rolls back on failure. Pure.
 
 use jiff::Timestamp;
 use operator_api::MqttClusterStatus;
@@ -14,14 +14,14 @@ use crate::condition::{Finding, set_conditions, stall};
 
 const REVERTED: &str = "Reverted";
 
-/// The facts of one pass.
+/// The inputs of one reconcile.
 #[derive(Clone, Copy, Debug)]
 pub struct Situation<'a> {
-    /// The cluster in force: after a revert it has the old release.
+    /// The active spec. After a rollback it has the old release.
     pub cluster: &'a ValidatedCluster,
-    /// The status that users can read already.
+    /// The published status.
     pub before: &'a MqttClusterStatus,
-    /// The state that every broker shall reach.
+    /// The desired state of every broker.
     pub wanted: &'a Wanted,
     /// Every broker, by ordinal.
     pub observed: &'a [Observed],
@@ -33,18 +33,18 @@ pub struct Situation<'a> {
     pub now: Timestamp,
 }
 
-/// The outcome of one pass.
+/// The result of one reconcile.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision {
-    /// The next act. If the history has changed, store that and decide again instead.
+    /// The next step. If the history has changed, store it and decide again instead.
     pub step: NextStep,
     /// `status.plan`.
     pub plan: Vec<PlannedStep>,
-    /// The history from now on.
+    /// The updated history.
     pub history: History,
-    /// Whether the release in force is not yet the one that a revert would go back to.
+    /// Whether the active release has yet to become the rollback target.
     pub is_on_trial: bool,
-    /// Why a failed release stays, in words.
+    /// Why a failed release cannot be rolled back.
     no_way_back: Option<String>,
 }
 
@@ -56,7 +56,7 @@ impl Situation<'_> {
         let roll = Roll::new(self.wanted, self.observed, &settings, self.now);
         history.note_levels(self.observed);
         if self.outgrown(&history).is_some() {
-            // The last new broker raised the level just before the revert reached it.
+            // The last updated broker raised the feature level just before the rollback reached it.
             history.reverted = None;
         }
         let mut step = next_step(self.wanted, self.observed, &settings, self.now);
@@ -85,7 +85,7 @@ impl Situation<'_> {
         Decision { no_way_back, ..self.suspend(history, step) }
     }
 
-    /// The decision while the platform can't roll: its own step, and the plan.
+    /// The decision while the platform cannot roll out: the given step, and the plan.
     #[must_use]
     pub fn suspend(&self, history: History, step: NextStep) -> Decision {
         let settings = Settings::of(self.cluster);
@@ -110,7 +110,7 @@ impl Situation<'_> {
         history.proven.as_ref().is_some_and(|proven| proven.release.image() != self.cluster.image)
     }
 
-    /// Notes a release that all brokers run well. The first one only has to serve.
+    /// Records a release that is healthy on all brokers. The first release only has to serve.
     fn prove(&self, roll: &Roll<'_>, history: &mut History, step: &NextStep) {
         let serves = |broker: &Observed| {
             let version = broker.instance.as_ref().map(|instance| &instance.version);
@@ -127,7 +127,7 @@ impl Situation<'_> {
         history.failed.take_if(|failed| failed.image == self.cluster.image);
     }
 
-    /// A rest begins when a held rollout has only settled brokers, and ends with its next turn.
+    /// A held rollout rests from when all brokers are settled until it gets its next slot.
     fn is_resting(&self, roll: &Roll<'_>, history: &History, step: &NextStep) -> bool {
         use WaitReason::{Paused, WindowClosed};
         let is_held = matches!(step, NextStep::Wait { reason: Paused | WindowClosed, .. });
@@ -149,7 +149,7 @@ impl Situation<'_> {
         roll.judge(history, is_new_image)
     }
 
-    /// Warns the other clusters, and reverts if the spec says so. Returns why that is not possible.
+    /// Warns other clusters, and rolls back if configured. Returns why a rollback is impossible.
     fn fail(&self, roll: &Roll<'_>, history: &mut History, trouble: &Trouble) -> Option<String> {
         let attempt = self.cluster.rollout.attempt;
         history.turn = None;
@@ -165,8 +165,8 @@ impl Situation<'_> {
         }
         if self.is_new_image(history) && !roll.is_level_known() {
             return Some(format!(
-                "{}; no broker can say whether the new version has raised the feature level: read \
-                 its log, then set spec.version back or to a newer one",
+                "{}; no broker can report whether the new version has raised the feature level: \
+                 read its log, then set spec.version back or to a newer one",
                 failure.message
             ));
         }
@@ -174,7 +174,7 @@ impl Situation<'_> {
         None
     }
 
-    /// Says so if the old release can't read the cluster's data any more.
+    /// A message if the old release can no longer read the cluster's data.
     fn outgrown(&self, history: &History) -> Option<String> {
         let proven = history.outgrown()?;
         Some(format!(
@@ -184,7 +184,7 @@ impl Situation<'_> {
     }
 }
 
-/// While a new broker turns clients away, the old ones keep theirs.
+/// Stops draining the old brokers while an updated broker rejects clients.
 fn hold_for_clients(roll: &Roll<'_>, trouble: &Trouble) -> Option<NextStep> {
     let failure = &trouble.failure;
     if failure.reason != HaltReason::ClientsRefused {
@@ -196,7 +196,7 @@ fn hold_for_clients(roll: &Roll<'_>, trouble: &Trouble) -> Option<NextStep> {
     Some(NextStep::Wait { reason: WaitReason::BrokerNotSettled, message: failure.message.clone() })
 }
 
-/// On the way back, nobody waits for the failed broker to settle.
+/// A rollback replaces the failed broker without waiting for it to settle.
 fn replace_failed(roll: &Roll<'_>, history: &History, step: &NextStep) -> Option<NextStep> {
     let NextStep::Wait { reason: WaitReason::BrokerNotSettled, .. } = step else { return None };
     let failed = &history.reverted.as_ref()?.failure.broker;
@@ -223,7 +223,7 @@ fn can_spare(roll: &Roll<'_>, broker: &Observed) -> bool {
 }
 
 impl Decision {
-    /// Whether the rollout waits for a person, a window or another cluster. That may take days.
+    /// Whether the rollout awaits user action, a window or another cluster. This may take days.
     #[must_use]
     pub fn is_held(&self) -> bool {
         use WaitReason::{ImageFailedElsewhere, OtherClustersFirst, Paused, WindowClosed};
@@ -236,8 +236,8 @@ impl Decision {
         }
     }
 
-    /// Adds the condition `Reverted` to a status. A reverted cluster is not `Ready`, because its spec
-    /// is not in force.
+    /// Adds the `Reverted` condition. A rolled-back cluster is not `Ready`, because its spec is not
+    /// applied.
     pub fn report(&self, status: &mut MqttClusterStatus, now: Timestamp) {
         let history = &self.history;
         let reverted = history.reverted.as_ref().zip(history.proven.as_ref());
@@ -269,7 +269,7 @@ fn explain(reverted: &Reverted, old: &Release) -> String {
         ("the new settings".to_owned(), "the previous ones".to_owned())
     };
     format!(
-        "{new} failed, so the operator went back to {old}: {}. Correct the spec, or set \
+        "{new} failed, so the operator rolled back to {old}: {}. Correct the spec, or set \
          spec.rollout.attempt to {} to try it again",
         reverted.failure.message,
         reverted.attempt.saturating_add(1)

@@ -1,4 +1,4 @@
-//! Failed releases, and the way back.
+//! Tests of failed releases and rollback.
 
 use broker_admin_api::Connects;
 use operator_api::MqttClusterStatus;
@@ -21,7 +21,7 @@ fn a_crashing_version_goes_back_and_stays_back_until_the_next_attempt() {
     assert_eq!([it.after(10), it.after(86_400)], ["Done", "Done"]);
     says(
         &it.reverted(),
-        "True BrokerNotReady: version 0.2.0 failed, so the operator went back to 0.1.0",
+        "True BrokerNotReady: version 0.2.0 failed, so the operator rolled back to 0.1.0",
     );
     says(&it.reverted(), "CrashLoopBackOff. Correct the spec, or set spec.rollout.attempt to 1");
     it.object.spec.rollout.attempt = 1;
@@ -223,10 +223,10 @@ fn a_skip_is_refused_where_two_versions_would_meet() {
         ("0.1.0", "{version: 0.2.9}", "accepted"),
         ("0.2.0", "{version: 0.1.0}", "accepted"),
         ("0.7.0", "{version: 1.0.2}", "accepted"),
-        ("0.7.0", "{version: 1.1.0}", "by way of 1.0"),
-        ("0.4.0", "{version: 0.1.0}", "by way of 0.3"),
+        ("0.7.0", "{version: 1.1.0}", "roll out 1.0 first"),
+        ("0.4.0", "{version: 0.1.0}", "roll out 0.3 first"),
         ("0.1.0", "{version: 0.3.0, replicas: 1}", "accepted"),
-        ("0.1.0", "{version: 0.3.0}", "by way of 0.2"),
+        ("0.1.0", "{version: 0.3.0}", "roll out 0.2 first"),
         ("0.1.0", "{version: 0.3.0, rollout: {attempt: 1}}", "accepted"),
         ("0.1.0", "{version: 0.4.0, rollout: {attempt: 1}}", "attempt to 2"),
     ] {
@@ -256,10 +256,10 @@ fn the_plan_warns_of_a_rising_feature_level_unless_that_is_held() {
         step.map(|step| step.message.clone()).unwrap_or_default()
     };
     let mut it = Supervised::begun(3, NEXT);
-    says(&warning(&it), "0.2.0 may raise the level above 1");
+    says(&warning(&it), "0.2.0 may raise the feature level above 1");
     it.roll.becomes_ready(2);
     it.step();
-    says(&warning(&it), "the level rises from 1 to 2");
+    says(&warning(&it), "the feature level rises from 1 to 2");
     it.object.spec.rollout.hold_feature_level = true;
     it.step();
     assert_eq!(warning(&it), "");

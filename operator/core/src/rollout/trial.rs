@@ -1,4 +1,4 @@
-//! Whether a new release fails on the brokers that have it. Pure.
+//! Detects whether a new release is failing on the updated brokers. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use super::history::History;
 use super::input::{Observed, Readiness};
 use super::planner::{HaltReason, RestartReason, Roll};
 
-/// How long a clear fault may last. The kubelet tries a pull or a start again within this time.
+/// The grace period for a definite fault. The kubelet retries a pull or start within it.
 const FAULT_GRACE: SignedDuration = SignedDuration::from_secs(30);
-/// Fewer failed connections at a new broker prove nothing.
+/// The minimum number of failed connections at an updated broker that is significant.
 const FAILED_MIN: u64 = 10;
-/// So many clients must have got in at the old brokers meanwhile.
+/// The minimum number of connections that the old brokers must have accepted meanwhile.
 const ACCEPTED_ELSEWHERE_MIN: u64 = 5;
-/// A bad broker has more than so many failures for each client that it accepts, and for each failure
-/// of an old broker.
+/// A faulty broker's failures exceed both its accepted connections and an old broker's failures by
+/// this factor.
 const FAILED_FACTOR: u64 = 4;
 
 /// The kubelet's reasons for a container without an image. Such a broker has touched no data.
@@ -26,17 +26,17 @@ pub const PULL_FAILURES: [&str; 4] =
 /// The scheduler's reasons for a pod without a node. An autoscaler may still bring one.
 const NO_NODE: [&str; 3] = ["Unschedulable", "SchedulingGated", "SchedulerError"];
 
-/// A new broker that has not been well since some time.
+/// An updated broker that is unhealthy, and since when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Suspect {
     broker: String,
     reason: HaltReason,
     since: Timestamp,
-    /// When it first had a clear fault. The kubelet hides one during each new try.
+    /// The time of its first definite fault. The kubelet hides the fault during each retry.
     fault: Option<Timestamp>,
 }
 
-/// The trouble of a new broker.
+/// The failure of an updated broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Failure {
     pub(super) broker: String,
@@ -44,10 +44,10 @@ pub(super) struct Failure {
     pub(super) message: String,
 }
 
-/// The state of a trial in which a broker is not well.
+/// The result of a health check that found an unhealthy broker.
 pub(super) struct Trouble {
     pub(super) failure: Failure,
-    /// Whether its time is over.
+    /// Whether the grace period has expired.
     pub(super) is_final: bool,
     /// Whether the image may be the cause.
     pub(super) blames_image: bool,
@@ -66,8 +66,8 @@ impl Observed {
         self.failure().is_some() && !self.fails_with(&NO_NODE)
     }
 
-    /// Whether the platform knows why it doesn't start. A new pod may lack a node for a moment, while
-    /// its volume is made.
+    /// Whether the platform reports why it cannot start. A new pod may be unschedulable briefly
+    /// while its volume is provisioned.
     pub(crate) fn is_kept_down(&self, now: Timestamp) -> bool {
         let lasts = |since| now.duration_since(since) >= FAULT_GRACE;
         let readiness = self.instance.as_ref().map(|instance| instance.readiness);
@@ -81,15 +81,15 @@ impl Observed {
 }
 
 impl<'a> Roll<'a> {
-    /// The brokers that have the wanted release.
+    /// The brokers that run the desired release.
     pub(super) fn replaced(&self) -> impl Iterator<Item = &'a Observed> {
         self.observed
             .iter()
             .filter(|broker| broker.instance.is_some() && broker.outdated(self.wanted).is_none())
     }
 
-    /// Looks at the replaced brokers. Only a new image is judged by its clients: new settings may
-    /// refuse clients on purpose.
+    /// Checks the updated brokers. Connection failures count only for a new image, because new
+    /// settings may reject clients on purpose.
     pub(super) fn judge(&self, history: &mut History, is_new_image: bool) -> Option<Trouble> {
         let before = history.suspect.take();
         if is_new_image && history.baseline.is_empty() {
@@ -98,12 +98,12 @@ impl<'a> Roll<'a> {
         }
         let troubled = self.replaced().filter_map(|broker| {
             if self.turns_clients_away(broker, &history.baseline) {
-                let what = "turns away clients that the old brokers accept".to_owned();
+                let what = "rejects clients that the old brokers accept".to_owned();
                 return Some((broker, HaltReason::ClientsRefused, what));
             }
             Some((broker, HaltReason::BrokerNotReady, self.own_trouble(broker)?))
         });
-        // The suspect stays the same while it is unwell, so that its time runs out.
+        // Keep the same suspect while it is unhealthy, so that its grace period can expire.
         let is_other = |name: &str| before.as_ref().is_none_or(|before| before.broker != name);
         let (broker, reason, what) = troubled.min_by_key(|(broker, reason, _)| {
             (*reason != HaltReason::ClientsRefused, is_other(&broker.name))
@@ -116,7 +116,7 @@ impl<'a> Roll<'a> {
         history.suspect = Some(Suspect { broker: name.clone(), reason, since, fault });
         let lasts = |since, time| self.now.duration_since(since) >= time;
         let grace = FAULT_GRACE.min(self.settings.ready_within);
-        // A rest may last for days, and a node that fails meanwhile says nothing about the release.
+        // A rollout may be held for days, and a node failure then is not the release's fault.
         let is_excused = history.is_resting && !broker.is_serving();
         let is_late = !is_excused && lasts(since, self.patience(broker));
         Some(Trouble {
@@ -126,7 +126,7 @@ impl<'a> Roll<'a> {
         })
     }
 
-    /// An outdated broker with trouble of its own, while all brokers are ready and the replaced ones
+    /// An outdated broker with a fault of its own, while all brokers are ready and the updated ones
     /// are settled.
     pub(super) fn straggler(&self) -> Option<(&'a Observed, RestartReason)> {
         let stays = |broker: &Observed| {
@@ -148,7 +148,7 @@ impl<'a> Roll<'a> {
         }
     }
 
-    /// Why a broker is not settled, unless the whole cluster has that trouble.
+    /// Why a broker is not settled, unless the cause is cluster-wide.
     fn own_trouble(&self, broker: &Observed) -> Option<String> {
         if broker.is_draining() || broker.instance.as_ref()?.is_terminating {
             return None;
@@ -168,8 +168,8 @@ impl<'a> Roll<'a> {
         is_own.then_some(what)
     }
 
-    /// Whether clients fail here and get in at the old brokers. Clients that stay away count for
-    /// nothing. Wrong passwords and health checks fail at the old brokers too.
+    /// Whether connections fail on this broker but succeed on the old ones. Clients that stay
+    /// offline are ignored. Wrong passwords and health checks fail on the old brokers too.
     fn turns_clients_away(&self, broker: &Observed, baseline: &BTreeMap<String, Connects>) -> bool {
         let Some(own) = broker.connects() else { return false };
         let mut old = Connects::default();
@@ -177,7 +177,7 @@ impl<'a> Roll<'a> {
             if let Some((now, then)) = other.connects().zip(baseline.get(&other.name)) {
                 let accepted = now.accepted.saturating_sub(then.accepted);
                 old.accepted = old.accepted.saturating_add(accepted);
-                // A counter that fell has begun again with its process.
+                // A counter that decreased was reset by a restart.
                 let failed = now.failed.checked_sub(then.failed).unwrap_or(now.failed);
                 old.failed = old.failed.max(failed);
             }

@@ -9,7 +9,7 @@ use operator_api::measure;
 use crate::cluster::{Problem, ProblemReason};
 use crate::schedule::Schedule;
 
-/// A shorter window could open and close between two passes.
+/// A shorter window could open and close between two reconciles.
 const SHORTEST: Duration = Duration::from_mins(1);
 /// The longest window: a month.
 const LONGEST: Duration = Duration::from_hours(744);

@@ -1,15 +1,15 @@
-//! Whose credentials are looked at next, where many users wait for that. Pure.
+//! Selects the next batch of users whose credentials are reconciled. Pure.
 
 use operator_api::MqttUser;
 
 use crate::policy::seniority;
 
-/// How many new users a batch takes: enough that compiling costs little of the time, few enough that the first ones
-/// are in force soon.
+/// New users per batch: enough to amortise compilation, and few enough that the first become active
+/// soon.
 pub const NEW_USERS: usize = 500;
 
-/// Takes out of all users that are `due` those that come next: first every one that the brokers may know, as an edit may
-/// replace a password; then new ones, the oldest first, as of two with one username the older has it.
+/// Removes the next batch from `due`. Existing users come first, because an edit may replace a
+/// password. New users follow oldest first, because the oldest wins a duplicate username.
 pub fn next_batch<T>(
     mut due: Vec<T>,
     user: impl Fn(&T) -> &MqttUser,
@@ -22,7 +22,7 @@ pub fn next_batch<T>(
     let known = due.iter().filter(|one| !is_new(one)).count();
     let count = known.max(NEW_USERS);
     if count < due.len() {
-        // Only what is taken is sorted: many more may wait.
+        // Sort only the batch, because many more users may be waiting.
         due.select_nth_unstable_by(count, order);
         due.truncate(count);
     }

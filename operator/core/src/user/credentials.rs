@@ -1,4 +1,4 @@
-//! What the Secret of a user holds: all that its clients need to connect. Pure.
+//! Builds a user's Secret, with everything that its clients need to connect. Pure.
 
 use std::collections::BTreeMap;
 
@@ -30,33 +30,33 @@ const SCRAM: &str = "scramCredential";
 pub(crate) const URI: &str = "uri";
 pub(crate) const CA: &str = "ca.crt";
 pub(crate) const CERTIFICATE: &str = "tls.crt";
-/// When the user's first certificate begins. Absent where that was issued before it was noted.
+/// The start of the user's first certificate. Absent if that certificate predates this entry.
 pub(crate) const CERTIFICATES_SINCE: &str = "certificatesSince";
 
-/// What a user's password Secret is made from.
+/// The inputs for a user's password Secret.
 #[derive(Clone, Copy)]
 pub struct PasswordRequest<'a> {
     /// The user.
     pub user: &'a MqttUser,
-    /// The identity that was issued to the cluster.
+    /// The cluster ID.
     pub cluster_id: &'a str,
-    /// Where its clients connect.
+    /// The URI that clients connect to.
     pub uri: &'a str,
-    /// What its clients trust, PEM.
+    /// The CA bundle for clients, in PEM.
     pub ca: &'a str,
-    /// What its Secret holds now.
+    /// The Secret's current content.
     pub existing: Option<&'a SecretData>,
-    /// The password that a person chose, or its hash; `None`: one is generated.
+    /// The user-provided password or hash; `None` to generate a password.
     pub chosen: Option<&'a [u8]>,
     /// Random bytes for a new password.
     pub random: [u8; PASSWORD_RANDOM_BYTES],
 }
 
-/// The Secret of a user with a password: an existing password is kept, and its hash while it
-/// verifies, so that the same input always gives what is there already.
+/// Builds a password user's Secret. This is idempotent: an existing password is kept, and so is its
+/// hash while it verifies.
 ///
 /// # Errors
-/// The chosen password can't be one.
+/// The provided password is invalid.
 pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Problem> {
     if let Some(hash) = given_hash(request.user, request.chosen)? {
         return Ok(hash_secret(request, &hash));
@@ -76,7 +76,7 @@ pub fn password_secret(request: &PasswordRequest<'_>) -> Result<SecretData, Prob
         .and_then(|hash| PasswordHash::parse(hash).ok());
     let is_same_chosen = origin == PasswordOrigin::Chosen && before == Some(&password);
     let hash = match known {
-        // Verifying a chosen password is slow; that it stands here beside its hash is enough.
+        // Verification is slow, so trust the hash that is stored with the same password.
         Some(known) if is_same_chosen => known,
         known => {
             let salt = salt_of_user(request.cluster_id, &identity(request.user));
@@ -111,8 +111,8 @@ fn wants_scram(user: &MqttUser) -> bool {
     user.spec.authentication.password.as_ref().is_some_and(|password| password.scram)
 }
 
-/// What proves the password by SCRAM: what is there stays as long as the hash beside it does, as
-/// making it anew takes milliseconds.
+/// The SCRAM credential. Deriving it takes milliseconds, so the stored one is reused while the hash
+/// is unchanged.
 fn scram_credential(
     request: &PasswordRequest<'_>,
     password: &[u8],
@@ -130,8 +130,8 @@ fn scram_credential(
     })
 }
 
-/// The Secret of a user with a certificate: the leaf's own entries, what else its clients need, and since when it has had
-/// certificates.
+/// Builds a certificate user's Secret: the leaf's entries, the connection details, and the start of
+/// its first certificate.
 #[must_use]
 pub fn x509_secret(
     user: &MqttUser,
@@ -148,8 +148,8 @@ pub fn x509_secret(
     data
 }
 
-/// When the first certificate of a user begins whose Secret is about to hold one that `begins` then; `None` where that can't be
-/// told. A later one may begin earlier: clocks differ.
+/// The start of a user's first certificate, given a new one valid from `begins`; `None` if unknown.
+/// Clock skew can give a later certificate an earlier start.
 #[must_use]
 pub fn certificates_since(existing: Option<&SecretData>, begins: Timestamp) -> Option<Timestamp> {
     match existing {
@@ -160,14 +160,13 @@ pub fn certificates_since(existing: Option<&SecretData>, begins: Timestamp) -> O
     }
 }
 
-/// When the first certificate of a user begins, as its Secret has it.
+/// The start of a user's first certificate, as stored in its Secret.
 #[must_use]
 pub fn stored_certificates_since(data: &SecretData) -> Option<Timestamp> {
     std::str::from_utf8(data.get(CERTIFICATES_SINCE)?).ok()?.parse().ok()
 }
 
-/// The password's hash that a user's Secret holds, and its SCRAM credential where there is one;
-/// `None` when there is no hash that can be read.
+/// The password hash and any SCRAM credential in a user's Secret; `None` without a valid hash.
 #[must_use]
 pub fn stored_password(data: &SecretData) -> Option<(PasswordHash, Option<ScramCredential>)> {
     let text = |key: &str| std::str::from_utf8(data.get(key)?).ok();
@@ -175,8 +174,7 @@ pub fn stored_password(data: &SecretData) -> Option<(PasswordHash, Option<ScramC
     Some((hash, text(SCRAM).and_then(|text| ScramCredential::parse(text).ok())))
 }
 
-/// The listener that clients of a way of authentication are sent to: the first one that takes it, by
-/// preference one for MQTT, and then an encrypted one.
+/// The first listener that accepts an authentication method, preferring MQTT and then TLS.
 #[must_use]
 pub fn client_listener(
     cluster: &ValidatedCluster,
@@ -187,7 +185,7 @@ pub fn client_listener(
     suitable.min_by_key(|listener| (listener.protocol.is_http(), !listener.protocol.is_tls()))
 }
 
-/// Where clients of a way of authentication connect inside Kubernetes; empty where no listener takes it.
+/// The in-cluster URI for an authentication method; empty if no listener accepts it.
 #[must_use]
 pub fn uri(cluster: &ValidatedCluster, method: AuthenticationMethod) -> String {
     client_listener(cluster, method).map_or_else(String::new, |listener| {
@@ -223,7 +221,7 @@ fn name(user: &MqttUser) -> &str {
     user.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// What names a user for good.
+/// A stable identifier for the user.
 fn identity(user: &MqttUser) -> String {
     let namespace = user.metadata.namespace.as_deref().unwrap_or_default();
     user.metadata.uid.clone().unwrap_or_else(|| format!("{namespace}/{}", name(user)))

@@ -1,30 +1,30 @@
-//! A generated password or key that changes with its Secret. Pure.
+//! Detects devices that are locked out by a regenerated password or key. Pure.
 //!
-//! Deleting a user's Secret is how a person asks for new credentials, so the old ones must stop
-//! working. A clean-up does the same by accident, so it is told.
+//! Deleting a user's Secret requests new credentials, so the old ones must stop working. A clean-up
+//! can do this by accident, so the operator warns about it.
 
 use operator_api::{MqttUser, MqttUserStatus};
 
 use crate::condition::is_true;
 use crate::policy::UserCredential;
 
-/// How many users a warning names.
+/// The maximum number of users listed in a warning.
 const NAMED_MAX: usize = 5;
 
-/// What a look at a user's Secret came to.
+/// The result of reconciling a user's Secret.
 #[derive(Clone, Copy)]
 pub struct Look<'a> {
     /// Whether there was no Secret.
     pub was_gone: bool,
-    /// What its devices proved themselves with.
+    /// The previous credential.
     pub before: Option<&'a UserCredential>,
-    /// What they need now.
+    /// The current credential.
     pub after: &'a UserCredential,
 }
 
 impl Look<'_> {
-    /// Whether it locks the user's devices out, although the spec is as it was. The cluster's own
-    /// CA still vouches for earlier certificates, but an issuer's one holds only with its key.
+    /// Whether the user's devices are locked out without a spec change. Earlier certificates from
+    /// the cluster's CA stay valid, but an issuer's certificate is pinned to its key.
     #[must_use]
     pub fn locks_out(&self, user: &MqttUser, status: Option<&MqttUserStatus>) -> bool {
         let was_issued = status.is_some_and(|status| {
@@ -42,7 +42,7 @@ impl Look<'_> {
     }
 }
 
-/// What is said of users whose devices are locked out.
+/// The warning for users whose devices are locked out.
 #[must_use]
 pub fn warning(users: &[String]) -> String {
     let mut names = users[..users.len().min(NAMED_MAX)].join(", ");

@@ -8,26 +8,26 @@ use crate::condition::{Finding, set_conditions, stall};
 use crate::expiry::{CERTIFICATE_RENEWED, finding_of_user};
 use crate::policy::{Enforcement, Problem, UserFacts};
 
-/// What a user's status is made from.
+/// The inputs for a user's status.
 #[derive(Clone, Debug)]
 pub struct UserStatusInput<'a> {
-    /// The user; its own status is not looked at.
+    /// The user. Its `status` field is ignored.
     pub user: &'a MqttUser,
-    /// Its status until now.
+    /// The previous status.
     pub before: Option<&'a MqttUserStatus>,
-    /// What is wrong with its credentials; `None` when they are issued.
+    /// The credential error; `None` if the credentials are issued.
     pub credentials: Option<&'a Problem>,
     /// Its certificate, where it has one.
     pub certificate: Option<&'a CertificateReport>,
-    /// What the policy's compilation says; `None` before the first one.
+    /// The result of policy compilation; `None` before the first compilation.
     pub facts: Option<&'a UserFacts>,
-    /// How far the brokers are.
+    /// Whether the brokers enforce the user's record.
     pub enforcement: &'a Enforcement,
     /// The time.
     pub now: Timestamp,
 }
 
-/// The status of a user where it is another than before.
+/// The new status of a user; `None` if it is unchanged.
 #[must_use]
 pub fn changed(input: &UserStatusInput<'_>) -> Option<MqttUserStatus> {
     if is_settled(input) {
@@ -50,8 +50,7 @@ pub fn refused(
     build(&UserStatusInput { user, before, credentials, certificate, facts, enforcement, now })
 }
 
-/// Whether nothing is wrong, and only the brokers don't enforce it yet: a status that said so would be another one a moment
-/// later.
+/// Whether the user is valid and only awaits enforcement, so its status is about to change again.
 #[must_use]
 pub fn waits_for_brokers(input: &UserStatusInput<'_>) -> bool {
     input.credentials.is_none()
@@ -59,8 +58,8 @@ pub fn waits_for_brokers(input: &UserStatusInput<'_>) -> bool {
         && matches!(input.enforcement, Enforcement::Pending { .. })
 }
 
-/// Whether the status can't differ: all was well, and is. Cheaper than to build it: of many users
-/// nearly all are settled.
+/// Whether the user was and still is healthy. This fast path skips building the status for nearly
+/// all users.
 fn is_settled(input: &UserStatusInput<'_>) -> bool {
     let generation = input.user.metadata.generation;
     let Some(before) = input.before else { return false };
@@ -77,7 +76,7 @@ fn is_settled(input: &UserStatusInput<'_>) -> bool {
         && finding_of_user(input.user, before, input.now).is_none()
 }
 
-/// Whether the conditions are those of a user with whom all is well.
+/// Whether the conditions are those of a healthy user.
 fn has_all_good(conditions: &[Condition], generation: Option<i64>) -> bool {
     let good = [
         ("Ready", ENFORCED, ENFORCED_MESSAGE),
@@ -111,7 +110,7 @@ pub fn build(input: &UserStatusInput<'_>) -> MqttUserStatus {
     if input.credentials.is_none() {
         status.secret_name = Some(user.secret_name());
     }
-    // A certificate that can't be renewed is still in use, and its end matters most then.
+    // A certificate that cannot be renewed is still in use, so keep reporting its expiry.
     let is_stuck = input.credentials.is_some() && user.spec.authentication.x509.is_some();
     let kept = status.certificate.take().filter(|_| is_stuck);
     status.certificate = input.certificate.cloned().or(kept);

@@ -1,4 +1,4 @@
-//! A password file and an ACL file, if they can say exactly the same as the policy.
+//! Exports a password file and an ACL file, if they can express the policy exactly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::manifests::name;
 use crate::roles::{clients, in_order};
 use crate::topic::has_level;
 
-/// Why the files can't say it, as the end of a sentence.
+/// Why the files cannot express the policy, as a clause that follows "because".
 type Obstacle = &'static str;
 
 pub(super) fn write(
@@ -24,10 +24,10 @@ pub(super) fn write(
     for client in clients(policy) {
         let name = &client.username;
         if client.disabled || !client.client_ids.is_empty() {
-            return Err("a user is suspended or bound to a client id");
+            return Err("a user is suspended or bound to a client ID");
         }
         if name.contains(':') || name.trim() != name {
-            return Err("a username holds a colon, or begins or ends with a blank");
+            return Err("a username contains a colon, or begins or ends with whitespace");
         }
         passwords
             .extend(client.password.as_ref().map(|hash| format!("{name}:{}\n", hash.as_str())));
@@ -43,7 +43,7 @@ pub(super) fn write(
     if access == defaults(false) {
         files.insert(ACL, acl_text(manifests, policy)?.into_bytes());
     } else if access != defaults(true) || policy.counts().acls > 0 {
-        return Err("an ACL file has another default access");
+        return Err("an ACL file has a different default access");
     }
     Ok(files)
 }
@@ -62,7 +62,7 @@ fn acl_text(manifests: &Manifests, policy: &Policy) -> Result<String, Obstacle> 
         .filter(|acl| acl.spec.subjects.iter().any(|own| own.users == all_users));
     let general: BTreeSet<String> =
         general.map(|acl| role_name(manifests.namespace(), name(&acl.metadata))).collect();
-    // Patterns are asked last, and for everybody.
+    // Patterns are evaluated last, and apply to all clients.
     let mut patterns: Vec<&Role> = Vec::new();
     while let Some(last) = everybody.first().and_then(|(_, roles)| roles.last().copied())
         && general.contains(&last.name)
@@ -76,7 +76,7 @@ fn acl_text(manifests: &Manifests, policy: &Policy) -> Result<String, Obstacle> 
     for (username, roles) in everybody {
         let acls: Vec<Acl> = roles.iter().flat_map(|role| personal(role, username)).collect();
         if acls.iter().any(|acl| has_level(&acl.topic, "%c")) {
-            return Err("an ACL file has %c only in rules for everybody");
+            return Err("an ACL file supports %c only in rules for all clients");
         }
         text.extend(username.map(|name| format!("\nuser {name}\n")));
         text += &lines("topic", &acls)?;
@@ -84,7 +84,7 @@ fn acl_text(manifests: &Manifests, policy: &Policy) -> Result<String, Obstacle> 
     Ok(text)
 }
 
-/// One list of the file. Its denials come first, and hold for both directions.
+/// Renders one section. Its denials come first, and apply to both reading and writing.
 fn lines(word: &str, acls: &[Acl]) -> Result<String, Obstacle> {
     let mut topics: BTreeMap<(bool, &str), [bool; 2]> = BTreeMap::new();
     let mut has_allowed = [false; 2];
@@ -103,7 +103,7 @@ fn lines(word: &str, acls: &[Acl]) -> Result<String, Obstacle> {
     }
     let line = |((allows, topic), directions): ((bool, &str), [bool; 2])| {
         let access = match (allows, directions) {
-            _ if topic.trim() != topic => return Err("a topic begins or ends with a blank"),
+            _ if topic.trim() != topic => return Err("a topic begins or ends with whitespace"),
             (true, [true, true]) => "readwrite",
             (true, [true, false]) => "read",
             (true, _) => "write",

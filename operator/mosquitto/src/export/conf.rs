@@ -1,4 +1,4 @@
-//! `mosquitto.conf`, and the files of TLS.
+//! Exports `mosquitto.conf` and the TLS files.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ pub(super) fn write(
 ) -> Result<(), Error> {
     let mut cluster = manifests.validated()?;
     for own in cluster.listeners.extract_if(.., |own| own.protocol.is_http()) {
-        let why = "Mosquitto takes no messages by HTTP, so these listeners are left out";
+        let why = "Mosquitto does not accept messages over HTTP, so these listeners are omitted";
         out.report.about(Gap, why, own.name);
     }
     let prefix = options.prefix.trim_end_matches('/');
@@ -57,7 +57,8 @@ pub(super) fn write(
             let mut others = (own.port..=u16::MAX.into()).chain((1..own.port).rev());
             let port = others.find(|port| !ports.contains(port)).unwrap_or_default();
             ports.push(port);
-            let why = "A listener of Mosquitto takes passwords or certificates. Clients with certificates need another port";
+            let why = "A Mosquitto listener accepts either passwords or certificates. Clients with \
+                certificates need another port";
             out.report.about(Gap, why, format!("{port} in place of {}", own.port));
             text += &listener(own, port, true, prefix, &mut out.report);
         }
@@ -101,7 +102,7 @@ fn limits(cluster: &ValidatedCluster, report: &mut Report) -> String {
                 _ => {
                     report.about(
                         Note,
-                        "These keys of spec.brokerConfig are left out. Mosquitto's defaults apply",
+                        "These keys of spec.brokerConfig are omitted. Mosquitto's defaults apply",
                         key,
                     );
                     continue;
@@ -140,12 +141,12 @@ fn listener(
     }
     if by_certificate {
         text += "use_identity_as_username true\n";
-        report.add(Wider, "Mosquitto admits every valid certificate of the authority, also that of a deleted or suspended user");
+        report.add(Wider, "Mosquitto accepts every valid certificate from the CA, even that of a deleted or suspended user");
     }
     text
 }
 
-/// Issues a server certificate with the cluster's authority, so that devices keep trusting.
+/// Issues a server certificate from the cluster's CA, which devices already trust.
 fn tls_files(
     manifests: &Manifests,
     cluster: &ValidatedCluster,
@@ -172,7 +173,8 @@ fn tls_files(
     out.report.add(
         Note,
         format!(
-            "TLS: {CERTIFICATE} ends at {}. Nothing renews it or the users' certificates",
+            "TLS: {CERTIFICATE} expires at {}. Neither it nor the users' certificates are renewed \
+             automatically",
             leaf.facts.not_after
         ),
     );

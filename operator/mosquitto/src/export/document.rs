@@ -1,4 +1,4 @@
-//! The file of the dynamic-security plugin. That of Mosquitto 2.0 knows neither `%u` nor `%c`.
+//! Exports the dynamic-security plugin's file. In Mosquitto 2.0 it supports neither `%u` nor `%c`.
 
 use std::collections::BTreeMap;
 
@@ -45,11 +45,11 @@ fn acls(policy: &Policy, role: &Role, username: Option<&str>, report: &mut Repor
     let mut acls = personal(role, username);
     for acl in acls.iter_mut().filter(|acl| has_level(&acl.topic, "%c")) {
         if acl.allow {
-            report.about(Gap, "In these roles, rights with %c need Mosquitto 2.1", &role.name);
+            report.about(Gap, "In these roles, ACLs with %c need Mosquitto 2.1", &role.name);
         } else {
             report.about(
                 Gap,
-                "In these roles, denials with %c now hold for every client id",
+                "In these roles, denials with %c now apply to every client ID",
                 &role.name,
             );
             acl.topic = replace_level(&acl.topic, "%c", "+");

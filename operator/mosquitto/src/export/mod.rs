@@ -1,4 +1,4 @@
-//! Manifests and a backup -> Mosquitto's files and a report.
+//! Exports manifests and a backup to Mosquitto's files and a report.
 
 mod acl_file;
 mod conf;
@@ -25,18 +25,18 @@ use crate::{Error, Manifests, Report};
 /// Characters of the salts that Mosquitto 2.0 reads.
 const SALT_CHARACTERS: usize = 16;
 
-/// The choices of an export.
+/// Export options.
 #[derive(Clone, Default)]
 pub struct ExportOptions<'a> {
-    /// The folder in which Mosquitto will find the files.
+    /// The directory from which Mosquitto will read the files.
     pub prefix: &'a str,
     /// The path of the dynamic-security plugin on that machine.
     pub plugin: &'a str,
-    /// Whether to use dynamic security even if an ACL file can hold the rights.
+    /// Whether to use dynamic security even if an ACL file can express the policy.
     pub dynamic_security: bool,
     /// The state of a backup, without its framing.
     pub state: Option<Bytes>,
-    /// A new server certificate begins at this time.
+    /// The time from which a new server certificate is valid.
     pub now: Timestamp,
 }
 
@@ -58,7 +58,7 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     let compiled = manifests.compile();
     report_problems(&compiled, &mut out.report);
     for source in &manifests.cluster.spec.authentication {
-        let text = "Mosquitto asks none of these sources of identity, so their users can't log in";
+        let text = "Mosquitto does not use these identity providers, so their users can't log in";
         out.report.about(Gap, text, &source.name);
     }
     for object in
@@ -68,12 +68,12 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
         out.report.about(Gap, text, format!("{} {}", object.kind(), object.name()));
     }
     let refused =
-        |error: InvalidRecord| Error::refused("the rights of", manifests.name(), &[error]);
+        |error: InvalidRecord| Error::refused("the access policy of", manifests.name(), &[error]);
     let policy = without_replay(&compiled.records, &mut out.report).map_err(refused)?;
     let plain = (!options.dynamic_security).then(|| acl_file::write(manifests, &policy));
     let is_dynamic = !matches!(plain, Some(Ok(_)));
     if let Some(Err(why)) = plain {
-        out.report.add(Note, format!("The rights need the dynamic-security plugin, because {why}"));
+        out.report.add(Note, format!("The ACLs need the dynamic-security plugin, because {why}"));
     }
     match plain {
         Some(Ok(files)) => out.files = files,
@@ -101,17 +101,16 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
                 .to_plain()
                 .map_err(Error::backup)?;
             out.report.count_state(&state);
-            out.report
-                .add(Note, "mosquitto.db holds neither wills nor delayed messages nor streams");
+            out.report.add(Note, "mosquitto.db does not store wills, delayed messages or streams");
             out.report.add(
                 Wider,
-                "Mosquitto gives a session to any user that connects with its client id",
+                "Mosquitto lets any user resume a session by connecting with its client ID",
             );
             out.files.insert("mosquitto.db", write_database(&state));
         }
         None => out.report.add(
             Gap,
-            "Retained messages and sessions are not exported. Name a backup with --backup",
+            "Retained messages and sessions are not exported. Specify a backup with --backup",
         ),
     }
     Ok(out)
@@ -155,7 +154,7 @@ fn report_client(client: &Client, is_dynamic: bool, report: &mut Report) {
     if !matches!(client.client_ids[..], [] | [ClientIdPattern::Literal(_)]) {
         report.about(
             Wider,
-            "Mosquitto binds a user to one client id or to none. These users may take any",
+            "Mosquitto binds a user to at most one client ID. These users may use any",
             name,
         );
     }

@@ -1,7 +1,7 @@
-//! Roles -> MqttAcls.
+//! Converts Mosquitto roles to MqttAcls.
 //!
-//! Each client of Mosquitto has its own order of roles, while an MqttAcl has one priority for all. So a
-//! role becomes one MqttAcl for each place that it has in somebody's order.
+//! Each Mosquitto client orders its own roles, while an MqttAcl has one priority for all clients.
+//! So a role becomes one MqttAcl for each position at which a client has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,21 +16,21 @@ use super::rules::{is_personal, rules};
 use crate::roles::in_order;
 use crate::{Error, Manifests, Report};
 
-/// Rules in one MqttAcl: half of the most, so that its record stays small.
+/// Rules per MqttAcl: half the limit, to keep its record small.
 const RULES_MAX: usize = 32;
 /// The highest priority of an MqttAcl.
 const PRIORITY_MAX: i32 = 1_000;
 /// More users than this are selected by a label.
 const NAMED_USERS_MAX: usize = 16;
-/// That label's key is this and the MqttAcl's name.
+/// The prefix of that label's key, followed by the MqttAcl's name.
 const LABEL_PREFIX: &str = "acl.mqtt.dunlin.io/";
 
-/// A role at one place, and the clients that have it there.
+/// A role at one position, and the clients that have it at that position.
 struct Holding<'a> {
     role: &'a Role,
     /// Indices of MqttUsers.
     users: Vec<usize>,
-    /// Anonymous clients, and groups of the users of sources.
+    /// Anonymous clients, and groups of external users.
     others: Vec<Subject>,
 }
 
@@ -43,7 +43,7 @@ fn holdings<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a
                     username: Option<&str>,
                     user: Option<usize>,
                     other: Option<Subject>| {
-        // The default access says the same.
+        // The default access is equivalent.
         roles.retain(|role| role.name != EVERYTHING_ROLE);
         for (priority, role) in (0..).zip(roles.into_iter().rev()) {
             if priority > PRIORITY_MAX {
@@ -74,7 +74,7 @@ fn holdings<'a>(manifests: &Manifests, policy: &'a Policy) -> Result<Holdings<'a
     Ok(holdings)
 }
 
-/// Gives the general lines of an ACL file to all users of sources, and a user's lines to its group.
+/// Assigns an ACL file's general lines to all external users, and a user's lines to its group.
 fn add_outside_groups<'a>(holdings: &mut Holdings<'a>, policy: &'a Policy) {
     let personal = group_of_user("");
     for record in policy.records().records() {
@@ -122,7 +122,7 @@ pub(super) fn add(
         }
         let subjects = subjects(&mut manifests.users, &holding, policy, &name);
         for (part, some) in rules.chunks(RULES_MAX).enumerate() {
-            // Names decide between equal priorities. No other name has a dot.
+            // Names break ties between equal priorities. No other name has a dot.
             let name = if part == 0 { name.clone() } else { format!("{name}.{part:03}") };
             let mut rules = some.to_vec();
             rules.iter_mut().for_each(|rule| rule.priority -= some[0].priority);
@@ -146,7 +146,7 @@ fn subjects(
 ) -> Vec<Subject> {
     let selecting = |selector| vec![Subject { users: Some(selector), ..Subject::default() }];
     let mut subjects = if holding.role.name == PATTERN_ROLE && !is_personal(holding.role) {
-        // Patterns also hold for users that are added later.
+        // Patterns also apply to users that are added later.
         selecting(UserSelector::default())
     } else if let Some(group) = group_of(users, holding, policy) {
         vec![Subject { group: Some(group), ..Subject::default() }]

@@ -1,4 +1,4 @@
-//! `connection` sections -> MqttBridges and their Secrets.
+//! Converts `connection` sections to MqttBridges and their Secrets.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::names::object_name;
 use crate::Difference::{Gap, Note};
 use crate::{Error, Manifests, Report};
 
-/// The public authorities of Linux distributions. Brokers have their own copy.
+/// The public CA stores of Linux distributions. Brokers have their own copy.
 const SYSTEM_TRUST: [&str; 4] = [
     "/etc/ssl/certs",
     "/etc/ssl/certs/ca-certificates.crt",
@@ -36,14 +36,18 @@ pub(super) fn add(
         match add_one(manifests, bridge, files) {
             Ok(()) => describe(bridge, report),
             Err(why) => {
-                report.about(Gap, "These bridges are left out", format!("{}: {why}", bridge.name))
+                report.about(Gap, "These bridges are omitted", format!("{}: {why}", bridge.name))
             }
         }
     }
     if !manifests.integrations.is_empty() {
         report.carried.push(format!("bridges: {}", manifests.integrations.len()));
-        report.add(Note, "A bridge connects as soon as it is applied, and takes the messages that the far side holds for \
-            its client id. Leave bridges.yaml out while Mosquitto still runs");
+        report.add(
+            Note,
+            "A bridge connects as soon as it is applied, and consumes the messages \
+            that the remote broker has queued for its client ID. Do not apply bridges.yaml while \
+            Mosquitto is running",
+        );
     }
 }
 
@@ -140,7 +144,7 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
             secret.insert(key.to_owned(), read(path, files)?.into());
         }
     }
-    // A folder holds each certificate twice: under its name and under its hash.
+    // A CA directory contains each certificate twice: under its name and under its hash.
     let mut anchors = BTreeSet::new();
     if let Some(folder) = remote.ca_dir.as_deref().filter(|path| !is_system(path)) {
         let names = files.list(&folder.to_string_lossy()).unwrap_or_default();
@@ -149,14 +153,14 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
             texts.filter(|pem| pem.contains("BEGIN CERTIFICATE") && !pem.contains("PRIVATE KEY")),
         );
         if anchors.is_empty() && remote.tls.ca_file.is_none() {
-            return Err(format!("{}: no certificate can be read there", folder.display()));
+            return Err(format!("{}: no readable certificate found", folder.display()));
         }
     }
     if let Some(path) = remote.tls.ca_file.as_deref().filter(|path| !is_system(path)) {
         let pem = read(path, files)?;
-        // Without an anchor, the bridge would trust the public authorities.
+        // Without a trust anchor, the bridge would trust the public CAs.
         if !pem.contains("BEGIN CERTIFICATE") {
-            return Err(format!("{}: it holds no certificate in PEM", path.display()));
+            return Err(format!("{}: it contains no PEM certificate", path.display()));
         }
         anchors.insert(pem);
     }
@@ -169,20 +173,20 @@ fn credentials(remote: &BridgeRemote, files: &mut dyn Files) -> Result<SecretDat
 fn describe(bridge: &BridgeSpec, report: &mut Report) {
     let BridgeSpec { name, remote, .. } = bridge;
     if remote.client_id.is_none() {
-        let text = "These bridges get a new client id. To keep their sessions and notification topics, \
-                    set remote.clientID to Mosquitto's HOSTNAME.NAME";
+        let text = "These bridges get a new client ID. To keep their sessions and notification \
+            topics, set remote.clientID to Mosquitto's HOSTNAME.NAME";
         report.about(Gap, text, name);
     }
     if remote.addresses.iter().any(|address| local_host(address).is_some()) {
         report.about(
             Gap,
-            "These bridges led to Mosquitto's own machine. Write an address that pods can reach",
+            "These bridges connected to Mosquitto's own host. Set an address that pods can reach",
             name,
         );
     }
     if remote.ca_dir.iter().chain(&remote.tls.ca_file).any(|path| is_system(path)) {
-        let text = "The system's authorities of these bridges are not copied. A bridge trusts ca.crt of its Secret, \
-                    or else the public authorities";
+        let text = "The system CAs of these bridges are not copied. A bridge trusts ca.crt in its \
+            Secret, or else the public CAs";
         report.about(Note, text, name);
     }
 }

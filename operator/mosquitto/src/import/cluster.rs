@@ -1,4 +1,4 @@
-//! The MqttCluster, with Mosquitto's limits.
+//! Builds the MqttCluster, carrying over Mosquitto's limits.
 
 use broker_config::{Limits, Mqtt, Sessions, Sys};
 use broker_mosquitto::Survey;
@@ -16,7 +16,7 @@ use crate::{Error, Report};
 pub(super) const ANONYMOUS_GROUP: &str = "anonymous";
 /// The largest packet that brokers pass to each other.
 const PACKET_BYTES_MAX: u32 = 7 << 20;
-/// Room for the topic and the properties beside a payload.
+/// Allowance for the topic and properties, in addition to the payload.
 const HEADER_BYTES: u32 = 64 << 10;
 
 pub(super) fn build(
@@ -36,7 +36,7 @@ pub(super) fn build(
         false => Sessions::default().queued_bytes_max,
     };
     let packet = mqtt.packet_bytes_max;
-    report.add(Note, format!("A packet has at most {packet} bytes, and a queue {queued_bytes_max}. Limits of connections count for each broker"));
+    report.add(Note, format!("A packet is limited to {packet} bytes, and a queue to {queued_bytes_max}. Connection limits apply per broker"));
     let access = |is_allowed| if is_allowed { "Allow" } else { "Deny" };
     let limits = Limits { memory_bytes_max: 0, ..config.limits };
     let spec = json!({
@@ -90,7 +90,7 @@ fn mqtt(survey: &Survey, report: &mut Report) -> Mqtt {
         wanted = payloads.fold(wanted, u32::max);
     }
     if wanted > PACKET_BYTES_MAX {
-        report.add(Gap, "Mosquitto took larger packets than the 7 MiB that a cluster takes");
+        report.add(Gap, "Mosquitto accepted packets larger than a cluster's limit of 7 MiB");
     }
     let packet_bytes_max = wanted.min(PACKET_BYTES_MAX);
     let output_bytes_max = config.mqtt.output_bytes_max.max(packet_bytes_max);

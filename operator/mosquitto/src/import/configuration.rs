@@ -13,7 +13,7 @@ use crate::{Difference, Error, Report};
 
 const NOT_ENFORCED: &str = "A cluster does not enforce these restrictions";
 
-/// The configuration, and whether it is Mosquitto's own. Another file gets one that names only it.
+/// Returns the configuration, and whether it is a real one or was synthesised for a single file.
 pub(super) fn read(
     path: &str,
     files: &mut dyn Files,
@@ -39,20 +39,20 @@ pub(super) fn read(
     };
     // A failed copy must not become a cluster that is open to everybody.
     if survey.lines.is_empty() && survey.faults.0.is_empty() {
-        let reason = "it sets nothing; give the mosquitto.conf that Mosquitto runs with";
+        let reason = "it has no directives; specify the mosquitto.conf that Mosquitto runs with";
         return Err(Error::file(path)(reason.to_owned()));
     }
     if !survey.lines.is_empty() && survey.lines.iter().all(|line| find(&line.name).is_none()) {
-        let reason = "this is no file of Mosquitto; give mosquitto.conf or its folder";
+        let reason = "not a Mosquitto file; specify mosquitto.conf or its directory";
         return Err(Error::file(path)(reason.to_owned()));
     }
     let mut wrong = Vec::new();
     for fault in &survey.faults.0 {
         match fault {
-            // Plugins are reported with the rights.
+            // Plugins are reported with the access policy.
             Fault::Refused { name, .. } if name == "plugin" => {}
             Fault::Refused { at, name, why } if name.starts_with("auth_opt_") => {
-                let text = "These options keep backends of go-auth out of the cluster";
+                let text = "These options prevent go-auth backends from being imported";
                 report.about(Gap, text, format!("{at}: {name}: {why}"));
             }
             Fault::Refused { at, name, why } => {
@@ -62,7 +62,7 @@ pub(super) fn read(
             Fault::Unknown { at, name, .. } if !name.contains(['\t', '=', ':']) => {
                 report.about(
                     Gap,
-                    "These directives are unknown, and left out",
+                    "These directives are unknown, and are omitted",
                     format!("{at}: {name}"),
                 );
             }
@@ -81,7 +81,7 @@ fn is_shared_port(survey: &Survey, problem: &str) -> bool {
         Err(error @ ConfigError::DuplicateAddress { .. }) if error.to_string() == problem)
 }
 
-/// The directive that names a file with this content; `None` for a configuration.
+/// The directive that would reference a file with this content; `None` for a configuration.
 fn directive_of(bytes: Vec<u8>) -> Option<&'static str> {
     if is_database(&bytes) {
         return Some("persistence true\npersistence_file");
@@ -102,7 +102,7 @@ fn directive_of(bytes: Vec<u8>) -> Option<&'static str> {
     }
 }
 
-/// A configuration of one text.
+/// An in-memory configuration.
 struct StandIn(String);
 
 impl Source for StandIn {
@@ -126,7 +126,7 @@ fn report_lines(survey: &Survey, report: &mut Report) {
         }
     }
     for warning in &survey.translation.warnings {
-        // These are about a broker that stands alone, or reported above.
+        // These concern only a stand-alone broker, or are reported above.
         let others = ["persistence:", "plugin:", "listener:", "log_", "memory_limit"];
         if !others.iter().any(|start| warning.message.starts_with(start)) {
             report.add(Gap, warning.to_string());
@@ -146,7 +146,7 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
         | ("retain_available" | "allow_zero_length_clientid", "false" | "0")
         | ("tls_version" | "bridge_tls_version", "tlsv1.3") => (Wider, NOT_ENFORCED),
         ("crlfile", _) => {
-            (Wider, "A cluster reads no revocation list. Suspend the users of revoked certificates")
+            (Wider, "The CRL is not imported. Suspend the users of revoked certificates")
         }
         ("enable_proxy_protocol" | "auto_id_prefix" | "listener_auto_id_prefix", _)
         | ("bridge_bind_address" | "bridge_receive_maximum" | "restart_timeout", _)
@@ -155,7 +155,7 @@ fn difference(line: &Line) -> Option<(Difference, &'static str)> {
         }
         ("use_subject_as_username", "true" | "1") => (
             Gap,
-            "A cluster takes the common name of a certificate as the username. Set spec.username to it",
+            "A cluster uses a certificate's common name as the username. Set spec.username to it",
         ),
         ("console_listen", _) => (
             Note,

@@ -1,5 +1,5 @@
-//! Turns the sources of mosquitto-go-auth into `spec.authentication`. Credentials go to a Secret,
-//! and never to the report.
+//! Converts mosquitto-go-auth backends to `spec.authentication`. Credentials are written to a
+//! Secret, never to the report.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,16 +23,18 @@ pub(super) struct Sources {
     pub(super) secrets: BTreeMap<String, SecretData>,
 }
 
-/// Reports the sources that a cluster has no field for, and returns the others.
+/// Reports the providers that a cluster does not support, and returns the others.
 pub(super) fn importable(mut sources: Vec<RawSource>, report: &mut Report) -> Vec<RawSource> {
     sources.retain(|source| {
         let sql = source.postgresql.as_ref().or(source.mysql.as_ref());
         let why = if source.file.is_some() {
-            "The users of go-auth's password file become MqttUsers, and no web service decides about their rights. Give them their rights in an MqttAcl"
+            "The users in go-auth's password file become MqttUsers, which no web service authorises. Grant their permissions in an MqttAcl"
         } else if source.jwt.as_ref().is_some_and(|jwt| jwt.service.is_none()) {
-            "A cluster looks up no token's user in a database. Add a jwt source to spec.authentication, and give its groups rights"
+            "A cluster does not look up a token's user in a database. Add a jwt provider to \
+             spec.authentication, and grant its groups permissions"
         } else if sql.is_some_and(|sql| sql.address.starts_with('/')) {
-            "A cluster reaches no Unix socket. Give these backends of go-auth a host, and import again"
+            "A cluster cannot connect to a Unix socket. Set a host for these go-auth backends, and \
+             import again"
         } else {
             return true;
         };
@@ -65,12 +67,12 @@ pub(super) fn convert(
             "ldap": source.ldap.as_ref().map(|ldap| own.ldap(ldap)).transpose()?,
         }));
         out.secrets.extend((!own.secret.is_empty()).then_some((own.name, own.secret)));
-        report.carried.push(format!("source of identity: {}", source.name));
+        report.carried.push(format!("identity provider: {}", source.name));
     }
     Ok(out)
 }
 
-/// Converts one source, and gathers its Secret.
+/// Converts one identity provider, and collects the data for its Secret.
 struct Converter<'a> {
     /// The name of the Secret.
     name: String,
@@ -156,7 +158,7 @@ impl Converter<'_> {
 
     fn address<'a>(&mut self, address: &'a str) -> &'a str {
         if let Some(host) = local_host(address) {
-            let text = "These servers were on Mosquitto's machine. Write addresses that pods can reach into spec.authentication";
+            let text = "These servers were on Mosquitto's host. In spec.authentication, set addresses that pods can reach";
             self.report.about(Gap, text, host);
         }
         address
@@ -180,7 +182,11 @@ impl Converter<'_> {
     fn tls(&mut self, tls: &RemoteTls) -> Result<Value, Error> {
         let verifies = matches!(tls.mode, TlsMode::VerifyFull | TlsMode::VerifyCa);
         if !verifies {
-            self.report.add(Note, "Some sources keep go-auth's connections without verified TLS. Check tls.mode in spec.authentication");
+            self.report.add(
+                Note,
+                "As in go-auth, some identity providers connect without verified \
+                TLS. Check tls.mode in spec.authentication",
+            );
         }
         self.file("tls.key", tls.key_file.as_deref())?;
         Ok(json!({

@@ -1,4 +1,4 @@
-//! Chooses the listeners that fit into one cluster. A cluster has one set of users and rights.
+//! Selects the listeners that can share one cluster, which has a single set of users and ACLs.
 
 use broker_config::{Authentication, ClientCertificates, RawListener};
 use broker_mosquitto::{Fault, GoAuth, Position, Security, Setting, Survey};
@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use crate::Difference::{Gap, Note, Wider};
 use crate::Report;
 
-/// Most listeners of an MqttCluster.
+/// Maximum number of listeners in an MqttCluster.
 const LISTENERS_MAX: usize = 16;
 /// The lowest port that a broker's container can open.
 const PORT_MIN: u16 = 1_024;
-/// Moved ports begin here.
+/// The first port for relocated listeners.
 const MOVED_PORTS: u16 = 10_000;
 /// If one of these is refused, its listener would lack its protection.
 const ESSENTIAL: [&str; 5] = [
@@ -30,12 +30,12 @@ fn label(listener: &RawListener) -> String {
     }
 }
 
-/// The indices of the listeners to import. The files of the first one become the cluster's rights.
+/// The indices of the listeners to import. The first one's files define the access policy.
 pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
     let all = &survey.translation.config.listeners;
     let mut leave_out = |kept: &mut Vec<usize>, why: &str, is_out: &dyn Fn(usize) -> bool| {
         for index in kept.extract_if(.., |index| is_out(*index)) {
-            report.about(Gap, &format!("These listeners are left out: {why}"), label(&all[index]));
+            report.about(Gap, &format!("These listeners are omitted: {why}"), label(&all[index]));
         }
     };
     let mut kept: Vec<usize> = (0..all.len()).collect();
@@ -46,11 +46,11 @@ pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
             || all[index].protocol.is_http()
             || is_refused(survey, index)
     });
-    let why = "a cluster takes no TLS details from a proxy";
+    let why = "a cluster does not accept TLS details from a proxy";
     leave_out(&mut kept, why, &|index| all[index].proxy_tls);
     let is_local = |index: usize| all[index].address.is_loopback();
     if !kept.iter().copied().all(is_local) {
-        leave_out(&mut kept, "only Mosquitto's own machine could reach them", &is_local);
+        leave_out(&mut kept, "they were reachable only from Mosquitto's own host", &is_local);
     }
     kept.sort_by_key(|index| {
         let own = survey.model.security(*index);
@@ -59,7 +59,7 @@ pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
     });
     if let Some(&first) = kept.first() {
         let why = format!(
-            "their users or rights are not those of {}. Import them into a cluster of their own",
+            "their users or ACLs differ from those of {}. Import them into a separate cluster",
             label(&all[first])
         );
         let first = survey.model.security(first);
@@ -95,7 +95,7 @@ fn shares_rights(survey: &Survey, own: &Security, first: &Security) -> bool {
         && (own.by_certificate || path(&own.password_file) == path(&first.password_file))
 }
 
-/// Whether both offer the same on the same port, as one listener for each address does.
+/// Whether two listeners are equivalent and share a port, as with one listener per address.
 fn is_twin(one: &RawListener, other: &RawListener) -> bool {
     let offer = |own: &RawListener| (own.port, own.protocol, own.client_certificates);
     offer(one) == offer(other) && one.authentication == other.authentication
@@ -123,7 +123,7 @@ pub(super) fn convert(survey: &Survey, kept: &[usize], report: &mut Report) -> V
         let port = ports.find(|port| *port >= PORT_MIN && !taken.contains(port)).unwrap_or(wanted);
         taken.push(port);
         if port != wanted {
-            let text = "These ports are taken or below 1024. Map the old port to the new one in your load balancer";
+            let text = "These ports are in use or below 1024. Map the old port to the new one in your load balancer";
             report.about(Gap, text, format!("{wanted} is now {port}"));
         }
         let by_certificate = listener.authentication == [Authentication::X509];

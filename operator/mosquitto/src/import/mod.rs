@@ -1,4 +1,4 @@
-//! Mosquitto's files -> manifests, a backup and a report.
+//! Imports Mosquitto's files as manifests, a backup and a report.
 
 mod acls;
 mod bridges;
@@ -19,7 +19,7 @@ use operator_api::cluster::FoundedFrom;
 
 use crate::{Error, Manifests, Report};
 
-/// Mosquitto's files, by the paths that its configuration gives them.
+/// Access to Mosquitto's files by their configured paths.
 pub trait Files: Source {
     /// The bytes of a file; `None` if there is no such file.
     ///
@@ -28,26 +28,26 @@ pub trait Files: Source {
     fn bytes(&mut self, path: &str) -> Result<Option<Vec<u8>>, String>;
 }
 
-/// The choices of an import.
+/// Import options.
 #[derive(Clone, Copy, Default)]
 pub struct ImportOptions<'a> {
     /// The name of the MqttCluster.
     pub name: &'a str,
-    /// The namespace of the objects, if they are to name one.
+    /// The namespace to set on the objects, if any.
     pub namespace: Option<&'a str>,
     /// The brokers' version.
     pub version: &'a str,
-    /// How many brokers.
+    /// The number of brokers.
     pub replicas: i32,
     /// A `mosquitto.db` in place of the configured one.
     pub database: Option<&'a str>,
-    /// Whether no `mosquitto.db` is read.
+    /// Whether to skip `mosquitto.db`.
     pub without_database: bool,
-    /// The key of the authority that devices trust, PEM.
+    /// The key of the CA that devices trust, PEM.
     pub ca_key: Option<&'a [u8]>,
     /// Its certificate, PEM, in place of `cafile`.
     pub ca_certificate: Option<&'a [u8]>,
-    /// Entries that expired before this are left out.
+    /// Entries that expired before this time are omitted.
     pub now: Timestamp,
 }
 
@@ -61,7 +61,7 @@ pub struct Imported {
     pub report: Report,
 }
 
-/// Imports a `mosquitto.conf` with the files that it names, or one of those files alone.
+/// Imports a `mosquitto.conf` with the files that it references, or one such file.
 ///
 /// # Errors
 /// A file is missing, damaged or wrong. Features without a counterpart are in the report instead.

@@ -1,4 +1,4 @@
-//! Names of objects for the names in Mosquitto's files.
+//! Derives Kubernetes object names from the names in Mosquitto's files.
 
 use broker_policy::Digest;
 use data_encoding::HEXLOWER;
@@ -8,8 +8,8 @@ const NAME_MAX: usize = 59;
 /// Hex digits that tell altered names apart.
 const DIGITS: usize = 10;
 
-/// The text itself if Kubernetes takes it. Otherwise its letters and digits with a digest of the whole,
-/// so that a name depends on no other name and stays the same at the next import.
+/// Returns the text if it is a valid name. Otherwise returns its letters and digits plus a digest,
+/// so that a name is independent of other names and stable across imports.
 pub(super) fn object_name(text: &str) -> String {
     let lower = text.to_ascii_lowercase();
     let words: Vec<&str> =

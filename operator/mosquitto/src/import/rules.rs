@@ -1,4 +1,4 @@
-//! The ACLs of one role -> rules that decide the same.
+//! Converts the ACLs of one role to equivalent MqttAcl rules.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +10,12 @@ use crate::Difference::{Gap, Wider};
 use crate::Report;
 use crate::topic::{has_name, map_levels};
 
-/// Most topics of one rule.
+/// Maximum number of topics per rule.
 const TOPICS_MAX: usize = 32;
 /// Longest topic of a rule, in characters.
 const TOPIC_LENGTH_MAX: usize = 512;
 
-/// Whether each user needs rules of its own, because `%u` stands within a level.
+/// Whether each user needs separate rules, because `%u` is only part of a level.
 pub(super) fn is_personal(role: &Role) -> bool {
     let mut levels = role.acls.iter().flat_map(|acl| acl.topic.split('/'));
     role.substitution == Substitution::Anywhere
@@ -33,7 +33,7 @@ pub(super) fn rules(
         let text = "There is no allowwildcardsubs. Users of these roles may subscribe with wildcards where a rule allows it";
         report.about(Wider, text, &role.name);
     }
-    // A Deny decides before an Allow of its priority. So a new tier begins at a Deny behind an Allow.
+    // Deny wins at equal priority, so a Deny that follows an Allow starts a new tier.
     let mut tiers: BTreeMap<RuleAction, (i32, bool)> = BTreeMap::new();
     let mut actions: BTreeMap<_, Vec<RuleAction>> = BTreeMap::new();
     for acl in &role.acls {
@@ -42,8 +42,10 @@ pub(super) fn rules(
             continue;
         };
         if action == RuleAction::Subscribe && acl.allow {
-            report
-                .add(Wider, "The right to subscribe to a filter includes its shared subscriptions");
+            report.add(
+                Wider,
+                "Permission to subscribe to a filter includes its shared subscriptions",
+            );
         }
         if action == RuleAction::Subscribe && !acl.allow {
             report.add(Gap, "The denial of a filter includes its shared subscriptions");
@@ -88,8 +90,8 @@ fn action(acl_type: AclType, defaults: DefaultAccess) -> (RuleAction, bool) {
     }
 }
 
-/// The rule's topic, and whether it is a literal. If no rule can say the same, a right is left out and
-/// a denial is extended.
+/// The rule's topic, and whether it is a literal. Without an exact equivalent, a permission is
+/// omitted and a denial is widened.
 fn topic(
     role: &Role,
     acl: &Acl,
@@ -135,13 +137,13 @@ fn topic(
         if acl.allow {
             report.about(
                 Gap,
-                "An MqttAcl can't name $SYS, $CONTROL or $share. These rights are left out",
+                "An MqttAcl cannot refer to $SYS, $CONTROL or $share. These permissions are omitted",
                 item,
             );
         } else if !is_closed {
             report.about(
                 Wider,
-                "An MqttAcl can't name $SYS or $share. These denials are left out",
+                "An MqttAcl cannot refer to $SYS or $share. These denials are omitted",
                 item,
             );
         }
@@ -150,9 +152,9 @@ fn topic(
     if is_exact {
         return Some((topic, is_literal));
     }
-    let limits = "In an MqttAcl, %u and %c are whole levels that stand for names, and a topic has at most 512 characters";
+    let limits = "In an MqttAcl, %u and %c are placeholders for whole levels, and a topic has at most 512 characters";
     if acl.allow {
-        report.about(Gap, &format!("{limits}. These rights are left out"), item);
+        report.about(Gap, &format!("{limits}. These permissions are omitted"), item);
         return None;
     }
     report.about(

@@ -1,4 +1,4 @@
-//! The users and rights that Mosquitto enforced, as records.
+//! Reads Mosquitto's users and ACLs into records.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use super::{Files, go_auth};
 use crate::Difference::{Gap, Note, Wider};
 use crate::{Error, Report};
 
-/// Plugins of Mosquitto 2.1 that decide over no client.
+/// Mosquitto 2.1 plugins that make no access decisions.
 const WITHOUT_RIGHTS: [&str; 1] = ["mosquitto_sparkplug_aware"];
 
 /// A file with its text.
@@ -38,15 +38,15 @@ impl Text {
 
 pub(super) struct Rights {
     records: Vec<Record>,
-    /// Whether a listener takes names from certificates.
+    /// Whether a listener derives usernames from certificates.
     pub(super) has_certificates: bool,
-    /// The backends of go-auth that the cluster will ask.
+    /// The go-auth backends that become identity providers.
     pub(super) sources: Vec<RawSource>,
-    /// Whether Mosquitto admitted users that neither a file nor one of the sources knows.
+    /// Whether Mosquitto accepted users that are in no file and no identity provider.
     has_unlisted: bool,
 }
 
-/// `is_whole`: the configuration is Mosquitto's own, so a file that it doesn't name did not exist.
+/// `is_whole`: the configuration is not synthesised, so it references every file in use.
 pub(super) fn read(
     survey: &Survey,
     kept: &[usize],
@@ -64,7 +64,8 @@ pub(super) fn read(
         }
         for file in [security.password_file.take(), security.acl_file.take()].into_iter().flatten()
         {
-            let text = "Beside dynamic security, the users and rights of these files are left out. Write MqttUsers and MqttAcls for them";
+            let text = "Dynamic security is in use, so the users and ACLs in these files are \
+                omitted. Write MqttUsers and MqttAcls for them";
             report.about(Gap, text, file.text);
         }
     }
@@ -79,10 +80,13 @@ pub(super) fn read(
     };
     let (has_certificates, believes) = (has(Authentication::X509), has(Authentication::Believed));
     if document.is_some() {
-        report.add(Gap, "The imported MqttUsers and MqttAcls are read-only over $CONTROL. spec.policy.dynamicSecurityAdministrators switches that API on for further clients");
-        report.add(Note, "In the rules of dynamic security, %u and %c stand for names, as they do since Mosquitto 2.1");
+        report.add(Gap, "The imported MqttUsers and MqttAcls are read-only over $CONTROL. spec.policy.dynamicSecurityAdministrators enables that API for further clients");
+        report.add(Note, "In dynamic security ACLs, %u and %c are treated as placeholders, as in Mosquitto 2.1 and later");
     } else if has_unknown_rights && acl.is_none() {
-        report.add(Gap, "The rights are in no file that was read, so nobody may publish or receive. Write MqttAcls");
+        report.add(
+            Gap,
+            "No imported file contains ACLs, so no client may publish or receive. Write MqttAcls",
+        );
         acl = Some(Text::default());
     }
     let mut read = policy_records(&PolicyTexts {
@@ -95,7 +99,7 @@ pub(super) fn read(
             has_other_plugin || go_auth.is_some(),
             report,
         ),
-        // The users of the ACL file become MqttUsers, unless a source may know them.
+        // The ACL file's users become MqttUsers, unless they may be external users.
         admits_guests: go_auth.is_some() && (has_certificates || sources.is_empty()),
         go_auth,
         ..PolicyTexts::default()
@@ -108,10 +112,18 @@ pub(super) fn read(
         go_auth::convert_hashes(&mut read.records);
     }
     if has_certificates {
-        report.add(Gap, "Each certificate needs an MqttUser. Add those that are neither in the rights nor in mosquitto.db");
+        report.add(
+            Gap,
+            "Each certificate needs an MqttUser. Add the users that appear in neither \
+            the ACLs nor mosquitto.db",
+        );
     }
     if believes {
-        report.add(Gap, "Mosquitto believed any username. In a cluster, a client that sends one needs an MqttUser and its password");
+        report.add(
+            Gap,
+            "Mosquitto accepted any username. In a cluster, a client that sends a \
+            username needs an MqttUser and its password",
+        );
     }
     let has_unlisted = sources.is_empty()
         && (has_certificates || believes || has_unknown_rights || go_auth.is_some());
@@ -141,7 +153,7 @@ fn take_go_auth(
     Some((how, go_auth::importable(sources, report)))
 }
 
-/// Whether an unknown plugin may decide over the kept listeners' clients.
+/// Whether an unknown plugin may control access on the imported listeners.
 fn has_unknown_plugin(survey: &Survey, kept: &[usize], report: &mut Report) -> bool {
     let mut has_other = false;
     for plugin in survey.model.plugins.iter().filter(|plugin| !plugin.is_known()) {
@@ -150,7 +162,7 @@ fn has_unknown_plugin(survey: &Survey, kept: &[usize], report: &mut Report) -> b
         report.about(
             Gap,
             "A cluster loads no plugins, but an MqttExtension can replace one \
-             (docs/migrate/plugins.md). The users, rights and data of these are not imported",
+             (docs/migrate/plugins.md). The users, ACLs and data of these plugins are not imported",
             &item,
         );
         if is_used && !WITHOUT_RIGHTS.contains(&plugin.file_stem()) {
@@ -179,15 +191,15 @@ fn admits_anonymous(
     }
     let is_everywhere = !has_plugin && all().all(|own| own.anonymous);
     if !is_everywhere {
-        let text = "Anonymous clients are refused, because a plugin or some listeners could refuse them. \
-                    spec.policy.anonymous admits them at every listener";
+        let text = "Anonymous clients are refused, because a plugin or some listeners could refuse \
+            them. spec.policy.anonymous allows them on every listener";
         report.add(Gap, text);
     }
     is_everywhere
 }
 
 impl Rights {
-    /// Adds the unlisted users that have sessions. The patterns are their rights.
+    /// Adds the unlisted users that have sessions. Only the pattern ACLs apply to them.
     pub(super) fn add_owners(&mut self, state: &PlainState) {
         if !self.has_unlisted {
             return;

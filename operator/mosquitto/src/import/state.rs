@@ -1,4 +1,4 @@
-//! `mosquitto.db` -> a backup.
+//! Converts `mosquitto.db` to a backup.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use super::{Files, ImportOptions};
 use crate::Difference::{Gap, Note};
 use crate::{Error, Report};
 
-/// From so many MiB of retained messages on, the report asks for a look at the limits.
+/// The size of retained messages, in MiB, from which the report advises checking the limits.
 const RETAINED_MIB_NOTED: usize = 16;
 
 pub(super) fn read(
@@ -31,7 +31,8 @@ pub(super) fn read(
         files.bytes(path).map_err(Error::file(path))?
     };
     let Some(bytes) = bytes else {
-        let text = "This file was not read, so the cluster begins without retained messages and sessions. --database names a copy of it";
+        let text = "This file was not read, so the cluster starts without retained messages and \
+            sessions. Specify a copy with --database";
         report.about(Gap, text, path);
         return Ok(Database::default());
     };
@@ -42,20 +43,20 @@ pub(super) fn read(
     let database = read_database(&bytes, &log, bridges, now)
         .map_err(|problem| Error::Database { path: path.to_owned(), problem })?;
     if !database.is_final {
-        report.add(Gap, "Mosquitto did not write mosquitto.db as it stopped, so later messages are missing. Stop it before the last import");
+        report.add(Gap, "mosquitto.db was not written at shutdown, so later messages are missing. Stop Mosquitto before the final import");
     }
     for sentence in &database.left_out {
         report.add(Gap, format!("mosquitto.db: {sentence}"));
     }
     for (bridge, messages) in &database.bridge_queues {
-        let text = "The messages that wait for these bridges are left out. Let Mosquitto send them before the last import";
+        let text = "Messages queued for these bridges are omitted. Let Mosquitto send them before the final import";
         report.about(Gap, text, format!("{bridge}: {}", messages.len()));
     }
     Ok(database)
 }
 
-/// The backup holds the policy of the manifests. Without it, the operator's first push would end the
-/// sessions of all users that come in a later part of that push.
+/// The backup includes the manifests' policy. Otherwise the operator's first push would close the
+/// sessions of all users in later batches of that push.
 pub(super) fn backup(
     database: Database,
     policy: Policy,
@@ -66,13 +67,18 @@ pub(super) fn backup(
     state.sessions.retain_mut(|session| {
         let (client_id, username) = (session.state.client_id.as_str(), &mut session.state.username);
         if !names_users {
-            let text = "This old mosquitto.db names no users. A session goes to the user whose name is its client id, or \
-                        else to anonymous clients. To keep all, let the devices connect to Mosquitto 2.0 first";
+            let text = "This old mosquitto.db stores no usernames. Each session is assigned to the \
+                user whose name equals its client ID, or else to anonymous clients. To keep all \
+                sessions, let the devices connect to Mosquitto 2.0 first";
             report.add(Gap, text);
             *username = policy.client(client_id).map(|_| client_id.into());
         }
         let admitted = policy.admits(username.as_deref(), client_id);
-        admitted.map_err(|why| report.about(Gap, "These sessions are left out", format!("{client_id}: {why}"))).is_ok()
+        admitted
+            .map_err(|why| {
+                report.about(Gap, "These sessions are omitted", format!("{client_id}: {why}"))
+            })
+            .is_ok()
     });
     if state == PlainState::default() {
         return Ok(None);

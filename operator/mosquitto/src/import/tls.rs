@@ -1,4 +1,4 @@
-//! Keeps the names of the server certificate, and the authority that devices trust.
+//! Imports the server certificate's names and the CA that devices trust.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::{Files, ImportOptions};
 use crate::Difference::{Gap, Note};
 use crate::{Error, Manifests, Report};
 
-/// Most entries of `spec.tls.subjectAltNames`.
+/// Maximum number of entries in `spec.tls.subjectAltNames`.
 const NAMES_MAX: usize = 64;
 
 pub(super) fn add(
@@ -27,11 +27,15 @@ pub(super) fn add(
     let Some(key) = options.ca_key else {
         if !certificates.is_empty() {
             let name = manifests.name();
-            report.add(Gap, format!(
-                "TLS: the cluster makes a new certificate authority, so devices won't trust it, and their certificates \
-                 won't be accepted. Import again with --ca-key to keep your authority. Otherwise give the devices \
-                 ca.crt of the Secret {name}-ca-bundle, or end TLS at a load balancer"
-            ));
+            report.add(
+                Gap,
+                format!(
+                    "TLS: the cluster creates a new CA, so devices won't trust it, and their \
+                 certificates won't be accepted. Import again with --ca-key to keep your CA. \
+                 Otherwise install ca.crt from the Secret {name}-ca-bundle on the devices, or \
+                 terminate TLS at a load balancer"
+                ),
+            );
         }
         return Ok(());
     };
@@ -53,8 +57,7 @@ pub(super) fn add(
             CertificateFacts::from_pem(&trusted) == CertificateFacts::from_pem(&certificate);
         signs_clients |= is_same;
         if !is_same || path(index, "capath").is_some() {
-            let text =
-                "TLS: at these ports, clients with certificates of another authority need new ones";
+            let text = "TLS: on these ports, clients with certificates from another CA need new certificates";
             report.about(Gap, text, listener.port.unwrap_or_default());
         }
     }
@@ -63,16 +66,16 @@ pub(super) fn add(
         .map_err(|reason| Error::Authority { reason })?;
     let name = format!("{}-authority", manifests.name());
     report.carried.push("the certificate authority".to_owned());
-    report.add(Note, format!("TLS: the intermediates in the Secret {name} end in five years. The operator does not renew them"));
+    report.add(Note, format!("TLS: the intermediates in the Secret {name} expire in five years. The operator does not renew them"));
     if signs_clients {
-        report.add(Note, format!("TLS: the Secret {name} holds your authority's key, because it signs the clients' certificates"));
+        report.add(Note, format!("TLS: the Secret {name} contains your CA's key, because it signs client certificates"));
     }
     manifests.cluster.spec.tls.authority.secret_name = Some(name.clone());
     manifests.secrets.insert(name, data);
     Ok(())
 }
 
-/// The host names that devices know the broker by.
+/// The host names that devices connect to.
 fn names(certificates: &[&str], files: &mut dyn Files, report: &mut Report) -> Vec<String> {
     let mut names = BTreeSet::new();
     for path in certificates {
@@ -80,7 +83,7 @@ fn names(certificates: &[&str], files: &mut dyn Files, report: &mut Report) -> V
             Ok(facts) if facts.names.is_empty() => names.extend([facts.common_name]),
             Ok(facts) => names.extend(facts.names),
             Err(reason) => {
-                let text = "TLS: these certificates can't be read. Write their names into spec.tls.subjectAltNames";
+                let text = "TLS: these certificates can't be read. Add their names to spec.tls.subjectAltNames";
                 report.about(Gap, text, format!("{path}: {reason}"));
             }
         }

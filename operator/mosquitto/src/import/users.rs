@@ -1,4 +1,4 @@
-//! Client records -> MqttUsers, and Secrets with their hashes.
+//! Converts client records to MqttUsers, and Secrets with their password hashes.
 
 use broker_policy::{Client, ClientIdPattern, Policy};
 use operator_api::user::{Authentication, PasswordAuthentication, Quotas, X509Authentication};
@@ -12,12 +12,12 @@ use crate::{Manifests, Report};
 
 /// Hashes in one Secret. `kubectl apply` copies it into an annotation, which holds 256 KiB.
 const HASHES_PER_SECRET: usize = 250;
-/// Most groups of an MqttUser.
+/// Maximum number of groups per MqttUser.
 const GROUPS_MAX: usize = 64;
 /// Longest common name of a certificate, in characters.
 const COMMON_NAME_MAX: usize = 64;
 
-/// `has_certificates`: users without a password came with certificates.
+/// `has_certificates`: users without a password authenticated by certificate.
 pub(super) fn add(
     manifests: &mut Manifests,
     policy: &Policy,
@@ -27,12 +27,12 @@ pub(super) fn add(
     for client in crate::roles::clients(policy) {
         let username = &client.username;
         if let Err(reason) = check(client) {
-            report.about(Gap, "These users are left out", format!("{username}: {reason}"));
+            report.about(Gap, "These users are omitted", format!("{username}: {reason}"));
             continue;
         }
         let name = object_name(username);
         if name != *username {
-            let text = "These usernames stay, but their objects have other names";
+            let text = "These usernames are unchanged, but their MqttUsers have different names";
             report.about(Note, text, format!("{username} is {name}"));
         }
         let groups = client.groups.iter().map(|group| group.name.clone());
@@ -60,7 +60,7 @@ fn check(client: &Client) -> Result<(), String> {
     check_username(&client.username)?;
     client.client_ids.iter().try_for_each(|id| match id {
         ClientIdPattern::Literal(id) if id.contains('*') => {
-            Err(format!("in client id {id:?}, * would be a wildcard"))
+            Err(format!("in client ID {id:?}, * would be a wildcard"))
         }
         id => check_client_id(&id.to_string()),
     })

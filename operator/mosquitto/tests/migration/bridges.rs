@@ -1,4 +1,4 @@
-//! `connection` sections.
+//! Tests the import of `connection` sections.
 
 use operator_mosquitto::Difference::{Gap, Note};
 use operator_mosquitto::{ExportOptions, export};
@@ -56,11 +56,11 @@ fn a_bridge_without_its_trust_is_left_out_and_the_others_stay() {
             "Up_1: empty",
             "Up_2: folder",
             "pre-shared",
-            "new client id",
+            "new client ID",
             "pods can reach",
         ],
     );
-    assert_says(&there.report, Note, &["public authorities", "Leave bridges.yaml out"]);
+    assert_says(&there.report, Note, &["public CAs", "Do not apply bridges.yaml"]);
     let [bridge] = &there.manifests.integrations[..] else { panic!("{}", there.report.render(9)) };
     assert!(bridge.name().starts_with("up-4-x") && there.manifests.secrets.is_empty());
 }

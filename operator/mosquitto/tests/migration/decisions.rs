@@ -1,4 +1,4 @@
-//! Random rights decide the same before an import, after it, and after the export of its result.
+//! Property test: random ACLs yield the same decisions after import and after re-export.
 
 use broker_mosquitto::{Named, PolicyTexts, policy_records};
 use broker_policy::{AclType, Action, Policy, Role};

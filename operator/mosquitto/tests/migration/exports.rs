@@ -1,4 +1,4 @@
-//! Clusters that don't fit Mosquitto one to one.
+//! Tests exports of clusters that have no exact Mosquitto equivalent.
 
 use operator_api::MqttUser;
 use operator_api::latest::MqttCluster;
@@ -51,7 +51,7 @@ fn a_listener_for_http_does_not_become_one_for_mqtt() {
         secrets: Default::default(),
     };
     let out = export(&manifests, &ExportOptions::default()).unwrap();
-    assert_says(&out.report, Gap, &["no messages by HTTP", "`web`"]);
+    assert_says(&out.report, Gap, &["does not accept messages over HTTP", "`web`"]);
     let conf = std::str::from_utf8(&out.files["mosquitto.conf"]).unwrap();
     assert!(conf.contains("listener 8883") && !conf.contains("8444"), "{conf}");
 }

@@ -67,9 +67,9 @@ fn servers_become_sources_with_secrets() {
     assert_eq!([&secret["password"][..], &secret["ca.crt"]], [&b"hunter2"[..], b"PEM"]);
     assert!(policy(&manifests).client("a").unwrap().password.is_some());
     assert!(!policy(&manifests).authorizer(Some("a"), "c").allows(Publish, "a"));
-    assert_says(&report, Gap, &["`jwt`", "decides about their rights", "`localhost:6379`"]);
+    assert_says(&report, Gap, &["`jwt`", "no web service authorises", "`localhost:6379`"]);
     let back = export(&manifests, &ExportOptions::default()).unwrap();
-    assert_says(&back.report, Gap, &["sources of identity", "`postgres`"]);
+    assert_says(&back.report, Gap, &["identity providers", "`postgres`"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Configurations that don't fit a cluster one to one.
+//! Tests imports of configurations that have no exact cluster equivalent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -153,7 +153,7 @@ fn unknown_rights_become_no_rights() {
         let policy = policy(&there.manifests);
         assert!(policy.admits(None, "c").is_err() && policy.admits(Some("a"), "c").is_ok());
         assert!(!policy.authorizer(Some("a"), "c").allows(Publish, "a"));
-        assert_says(&there.report, Gap, &["nobody may publish"]);
+        assert_says(&there.report, Gap, &["no client may publish"]);
     }
 }
 
@@ -171,8 +171,8 @@ fn wrong_and_missing_files_end_the_import() {
         ("listener 1883\nacl_file\tacl\n", "not a tab"),
         ("listener 1883\nacl_file acl\n", "acl:1"),
         ("include_dir more\n", "more: missing"),
-        ("", "sets nothing"),
-        ("Dear diary\n", "no file of Mosquitto"),
+        ("", "has no directives"),
+        ("Dear diary\n", "not a Mosquitto file"),
     ] {
         let error =
             try_import(&[("conf", conf.as_bytes()), ("acl", b"topic dney a\n")]).err().unwrap();

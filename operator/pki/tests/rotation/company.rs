@@ -1,4 +1,4 @@
-//! A company's PKI, which issues the CAs that users bring.
+//! A simulated corporate PKI that issues external CAs.
 
 use jiff::Timestamp;
 use operator_pki::{Purpose, SecretData};

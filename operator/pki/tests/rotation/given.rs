@@ -1,4 +1,4 @@
-//! Authorities from outside, and changes of their Secrets.
+//! Tests rotations of external CAs, and edits to their Secrets.
 
 use operator_pki::{Phase, Purpose, Standing, have_one_source};
 
@@ -129,7 +129,7 @@ fn counters_replace_the_intermediates_that_the_operator_made_and_no_others() {
     assert_eq!(world.settle().phase, Phase::Retiring);
     assert_eq!(world.ids(Standing::Retiring).len(), 1);
     world.counters.root = 1;
-    assert!(world.settle().message.contains("can't replace a CA that you brought"));
+    assert!(world.settle().message.contains("cannot replace an external CA"));
 
     let mut world = World::founded(Some(root.four()));
     world.counters.client = 1;

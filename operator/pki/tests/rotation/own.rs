@@ -1,4 +1,4 @@
-//! The operator's own authority.
+//! Tests rotations of operator-managed CAs.
 
 use operator_pki::{Authority, CertificateFacts, Counters, Phase, Purpose, Standing};
 

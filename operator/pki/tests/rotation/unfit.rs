@@ -1,4 +1,4 @@
-//! Secrets of users that can't be used: the message names the entry, and what is in force stays.
+//! Tests invalid external CA Secrets: the error identifies the entry, and the active CAs remain.
 
 use jiff::SignedDuration;
 use operator_pki::{Phase, Purpose, SecretData};
@@ -32,9 +32,12 @@ fn a_ca_that_is_unfit_is_refused_with_what_to_do() {
     let root = Ca::root("Root");
     let world = World::founded(Some(root.secret(&root.issue("Plant", |_| {}))));
     let cases: [(Change, &str); 8] = [
-        (|ca| valid(ca, start() - DAY * 9, start() - HOUR), "put a renewed one there"),
+        (
+            |ca| valid(ca, start() - DAY * 9, start() - HOUR),
+            "replace it with a renewed certificate",
+        ),
         (|ca| valid(ca, start() + DAY, start() + DAY * 9), "not valid before 2026-11-23T10:00:00Z"),
-        (|ca| valid(ca, start() + HOUR, start() + DAY * 9), "set the clock"),
+        (|ca| valid(ca, start() + HOUR, start() + DAY * 9), "correct the clock"),
         (|ca| ca.is_ca = IsCa::ExplicitNoCa, "is not a CA"),
         (|ca| ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)), "path length of at least 1"),
         (|ca| ca.key_usages = vec![KeyUsagePurpose::DigitalSignature], "keyCertSign"),
@@ -119,11 +122,11 @@ fn a_secret_that_is_half_written_is_refused_by_its_entry() {
     let (old, new) = (root.issue("Old", |_| {}), root.issue("New", |_| {}));
     let world = World::founded(Some(root.secret(&old)));
     let cases = [
-        ("tls.key", old.key.serialize_pem(), "write both entries together"),
+        ("tls.key", old.key.serialize_pem(), "update both entries together"),
         ("tls.key", String::new(), "missing or empty"),
-        ("tls.key", new.key.serialize_pem()[..90].to_owned(), "no key that can be read"),
+        ("tls.key", new.key.serialize_pem()[..90].to_owned(), "no readable key"),
         ("tls.crt", "\n".to_owned(), "missing or empty"),
-        ("tls.crt", new.pem[..200].to_owned(), "cut short"),
+        ("tls.crt", new.pem[..200].to_owned(), "truncated"),
         ("tls.crt", "nonsense".to_owned(), "damaged"),
         ("ca.crt", String::new(), "put the root into ca.crt"),
         ("ca.crt", new.pem.clone(), "the issuer \"CN=Root\" is missing"),

@@ -1,4 +1,4 @@
-//! Secrets, three brokers, a device, and an operator without a memory.
+//! Test fixture: Secrets, three brokers, a device and a stateless operator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Who may use the proxy, which acts with the caller's certificate. Other users of this machine can reach
-//! its port, and any page in the browser can send requests there.
+//! Access control for the console proxy, which uses the caller's certificate. Other local users can
+//! reach its port, and any web page can send requests to it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -11,12 +11,12 @@ use ring::digest::{SHA256, digest};
 
 const COOKIE: &str = "dunlin-proxy";
 
-/// What becomes of a request.
+/// How the proxy handles a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict<'a> {
-    /// It goes to a broker as the caller's, with this path and query.
+    /// Forward this path and query to a broker with the caller's certificate.
     Admitted(&'a str),
-    /// It goes there without a certificate, which is enough for the page's files.
+    /// Forward without a certificate, which is sufficient for static files.
     Anonymous(&'a str),
     Login,
     Logout,
@@ -25,10 +25,10 @@ pub(super) enum Verdict<'a> {
     Forbidden(&'static str),
 }
 
-/// One link, and then one browser.
+/// Exchanges a one-time link for a single browser session.
 pub(super) struct Gate {
     port: u16,
-    /// A browser sends a cookie to every port of a host. Below a secret path, other programs don't get it.
+    /// A secret cookie path. Without it, browsers would send the cookie to every local port.
     prefix: String,
     link: Option<String>,
     cookie: Option<String>,
@@ -46,7 +46,7 @@ impl Gate {
         format!("http://127.0.0.1:{}{}/#/login?link={link}", self.port, self.prefix)
     }
 
-    /// Spends the link. Returns the value of `Set-Cookie`.
+    /// Redeems the one-time link. Returns the value of `Set-Cookie`.
     pub(super) fn redeem(&mut self, link: &str) -> Option<String> {
         self.link.take_if(|own| is_same(own, link))?;
         let cookie = self.cookie.insert(secret::<32>());
@@ -56,18 +56,18 @@ impl Gate {
     pub(super) fn judge<'a>(&self, request: &'a Parts) -> Verdict<'a> {
         let text = |name| request.headers.get(name).map(|it| it.to_str().unwrap_or_default());
         let host = text(header::HOST).unwrap_or_default();
-        // Any port will do, as that of an SSH tunnel. A foreign name may have been pointed at loopback.
+        // Allow any port, for SSH tunnels. Reject other host names to prevent DNS rebinding.
         let is_local = |it: Authority| ["127.0.0.1", "localhost", "[::1]"].contains(&it.host());
         if !host.parse().is_ok_and(is_local) {
-            return Verdict::Forbidden("the proxy answers only as 127.0.0.1 or localhost");
+            return Verdict::Forbidden("the host must be 127.0.0.1 or localhost");
         }
         if text(header::ORIGIN).is_some_and(|origin| origin.strip_prefix("http://") != Some(host)) {
-            return Verdict::Forbidden("the request comes from another site's page");
+            return Verdict::Forbidden("cross-site requests are not allowed");
         }
         let target = request.uri.path_and_query().map_or("", |it| it.as_str());
         let Some(target) = target.strip_prefix(&self.prefix).filter(|it| it.starts_with('/'))
         else {
-            return Verdict::Forbidden("open the link that the command `console` has printed");
+            return Verdict::Forbidden("open the link printed by the `console` command");
         };
         let is_read = request.method == Method::GET;
         if !is_read && !request.headers.contains_key(CONSOLE_HEADER) {
@@ -96,7 +96,7 @@ fn secret<const BYTES: usize>() -> String {
     URL_SAFE_NO_PAD.encode(crate::random::bytes::<BYTES>())
 }
 
-/// Compares digests, so that the time it takes tells nothing of the secret.
+/// Compares digests, so that timing does not leak the secret.
 fn is_same(own: &str, given: &str) -> bool {
     digest(&SHA256, own.as_bytes()).as_ref() == digest(&SHA256, given.as_bytes()).as_ref()
 }

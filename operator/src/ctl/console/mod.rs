@@ -28,7 +28,7 @@ pub(super) struct ConsoleArgs {
     /// The MqttCluster.
     #[arg(value_name = "CLUSTER", value_parser = super::args::name)]
     name: Option<String>,
-    /// Print a one-time link to the console's own port, and end. On Kubernetes it needs spec.console.
+    /// Print a one-time link to the console port and exit. Requires spec.console on Kubernetes.
     #[arg(long, conflicts_with_all = ["port", "no_browser"])]
     print: bool,
     /// Give that link a lower role than yours.
@@ -37,7 +37,7 @@ pub(super) struct ConsoleArgs {
     /// The proxy's port on 127.0.0.1 [default: any free one].
     #[arg(long)]
     port: Option<u16>,
-    /// Print the proxy's link, and don't open it [default: open it with $BROWSER or the desktop's browser].
+    /// Only print the proxy's link [default: open it with $BROWSER or the default browser].
     #[arg(long)]
     no_browser: bool,
 }
@@ -50,7 +50,7 @@ pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Ans
     let port = args.port.unwrap_or(0);
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
     let listener =
-        listener.with_context(|| format!("port {port} can't be used: choose another"))?;
+        listener.with_context(|| format!("cannot listen on port {port}: choose another"))?;
     let proxy = Arc::new(Proxy {
         gate: Gate::new(listener.local_addr()?.port()).into(),
         brokers: Lasting::open(session, &cluster).await?,
@@ -64,7 +64,7 @@ pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Ans
         .note(&format!("the link works once; the console of {name} is open until Ctrl-C"));
     let browser = async {
         if !args.no_browser && !open_browser(&link) {
-            session.progress.note("no browser was started: open the link yourself");
+            session.progress.note("cannot start a browser: open the link yourself");
         }
         proxy.brokers.keep(session).await
     };
@@ -75,7 +75,7 @@ pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Ans
     Ok(Answer::STREAMED)
 }
 
-/// Returns whether a program for that was found. It may run for as long as the browser does.
+/// Returns whether a launcher was started. It may run for as long as the browser does.
 fn open_browser(link: &str) -> bool {
     let usual = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     let named = std::env::var_os("BROWSER").filter(|name| !name.is_empty());
@@ -89,10 +89,10 @@ async fn link(session: &Session, cluster: &MqttCluster, role: Option<AdminRole>)
     let urls = cluster.status.as_ref().map_or(&[][..], |status| &status.console_urls);
     let first = urls.first().with_context(|| match session.platform {
         Platform::Kubernetes(_) => {
-            "this cluster exposes no console: leave --print out, or set spec.console"
+            "this cluster exposes no console: omit --print, or set spec.console"
         }
         Platform::Local(_) => {
-            "the brokers have no console: wait for their start, or use a newer mqtt-broker"
+            "the brokers have no console: wait for them to start, or use a newer mqtt-broker"
         }
     })?;
     let brokers = Brokers::of(session, cluster).await?;

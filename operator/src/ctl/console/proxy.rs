@@ -1,4 +1,4 @@
-//! The proxy's HTTP: it answers logins itself, and passes the rest to a broker's admin port.
+//! The console proxy's HTTP server: handles logins and forwards other requests to the admin API.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ use super::super::lasting::{Asker, Lasting};
 use super::super::output::write_entry;
 use super::gate::{Gate, Verdict};
 
-/// The largest body of the browser that has logged in, in bytes.
+/// Maximum request body size for a logged-in browser.
 const BODY_BYTES_MAX: usize = 16 << 20;
 const LOGIN_BYTES_MAX: usize = 4 << 10;
-/// The browser's headers that reach a broker. Its cookies and tokens don't.
+/// Request headers forwarded to the broker. Excludes cookies and tokens.
 const PASSED_ON: [&str; 5] =
     ["accept", "accept-encoding", "content-type", "if-none-match", CONSOLE_HEADER];
-/// A broker's headers that concern only its own connection or address.
+/// Response headers that are dropped, because they are specific to the broker connection.
 const KEPT_BACK: [&str; 4] =
     ["connection", "transfer-encoding", "set-cookie", "strict-transport-security"];
 
@@ -44,7 +44,7 @@ impl Proxy {
     /// Ends the browser's session, and prints the link for the next one.
     pub(super) fn print_link(&self) -> String {
         let link = self.gate.lock().new_link();
-        // The browser may have the link although nobody reads the output.
+        // The browser can still use the link if standard output is closed.
         let _ = write_entry(self.is_json, &link, &json!({"url": link}));
         link
     }
@@ -53,20 +53,22 @@ impl Proxy {
         let body = to_bytes(body, LOGIN_BYTES_MAX).await.unwrap_or_default();
         let link = serde_json::from_slice::<LoginRequest>(&body).ok().and_then(|it| it.link);
         let Some(cookie) = link.and_then(|link| self.gate.lock().redeem(&link)) else {
-            let message =
-                "this proxy takes only its own link, once: run the command `console` again";
+            let message = "the link is invalid or already used: run the `console` command again";
             return refusal(Reason::Unauthenticated, message);
         };
         let mut whoami = http::Request::new(Bytes::new());
         *whoami.uri_mut() = http::Uri::from_static(path::WHOAMI);
-        // The link is spent, so the browser gets its cookie even if no broker answers now.
+        // The link is used up, so set the cookie even if no broker responds.
         ([(header::SET_COOKIE, cookie)], self.send(Asker::Caller, &whoami).await).into_response()
     }
 
     async fn pass_on(&self, asker: Asker, head: &Parts, target: &str, body: Body) -> Response {
         let limit = if asker == Asker::Caller { BODY_BYTES_MAX } else { 0 };
         let Ok(body) = to_bytes(body, limit).await else {
-            return refusal(Reason::PayloadTooLarge, &format!("send at most {limit} bytes"));
+            return refusal(
+                Reason::PayloadTooLarge,
+                &format!("the request body must be at most {limit} bytes"),
+            );
         };
         let mut request = http::Request::builder().method(head.method.clone()).uri(target);
         for (name, value) in head.headers.iter().filter(|it| PASSED_ON.contains(&it.0.as_str())) {
@@ -80,11 +82,11 @@ impl Proxy {
 
     async fn send(&self, asker: Asker, request: &http::Request<Bytes>) -> Response {
         match self.brokers.send(asker, request).await {
-            // The page would show its login, which can't help here.
+            // On 401 the console would show its login form, which cannot fix this.
             Ok(answer) if answer.status() == StatusCode::UNAUTHORIZED && asker == Asker::Caller => {
                 let said = serde_json::from_slice::<ErrorBody>(answer.body()).map(|it| it.message);
                 let message =
-                    format!("the broker refuses your certificate: {}", said.unwrap_or_default());
+                    format!("the broker rejected your certificate: {}", said.unwrap_or_default());
                 refusal(Reason::Unavailable, &message)
             }
             Ok(mut answer) => {
@@ -111,7 +113,7 @@ async fn answer(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
         }
         Verdict::Methods => Json(LoginMethods { oidc: false, accounts: false }).into_response(),
         Verdict::Unauthenticated => {
-            refusal(Reason::Unauthenticated, "open the link that the command `console` has printed")
+            refusal(Reason::Unauthenticated, "open the link printed by the `console` command")
         }
         Verdict::Forbidden(message) => refusal(Reason::Forbidden, message),
     }

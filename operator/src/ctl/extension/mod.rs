@@ -1,4 +1,4 @@
-//! `extension`: new projects, trials on the brokers' own host in this process, and the brokers' reports.
+//! The `extension` commands: project scaffolding, local tests and broker reports.
 
 mod new;
 mod outcome;
@@ -13,16 +13,16 @@ use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum ExtensionCommand {
-    /// Make a folder with an extension in Rust that builds as it is.
+    /// Create a ready-to-build Rust extension project.
     New {
-        /// The name of the folder, of the module and of the MqttExtension.
+        /// The name of the directory, the module and the MqttExtension.
         name: String,
     },
-    /// Run a module on a sample, and print its verdict, log, fuel and memory. This needs no cluster.
+    /// Run a module on a sample, and print its result, log, fuel and memory. Needs no cluster.
     Test(Box<trial::TestArgs>),
     /// List the extensions that the brokers run, with their counters.
     List,
-    /// Print an extension's last lines from all brokers. This needs the role operator, and is audited.
+    /// Print an extension's recent log from all brokers. Requires the operator role; audited.
     Log {
         /// The MqttExtension.
         #[arg(value_name = "EXTENSION")]
@@ -30,7 +30,7 @@ pub(super) enum ExtensionCommand {
     },
 }
 
-/// Prints the answer. Opens a session only for a command that needs a cluster.
+/// Runs the command and prints the result. Connects to a cluster only if needed.
 pub(super) async fn extension(
     session: impl Future<Output = Result<Session>>,
     command: &ExtensionCommand,
@@ -51,7 +51,7 @@ pub(super) async fn extension(
     answer?.print(is_json)
 }
 
-/// A level of the log, as the admin API spells it.
+/// Formats a log level as the admin API does.
 fn level(level: broker_admin_api::ExtensionLevel) -> String {
     format!("{level:?}").to_lowercase()
 }

@@ -1,4 +1,4 @@
-//! `extension new`: a project with its own copy of the SDK, which is in no registry.
+//! `extension new`: generates a project with a vendored copy of the unpublished SDK.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -45,12 +45,12 @@ pub(super) fn new(name: &str) -> Result<Answer> {
         "the name must have up to 63 lower-case letters, digits and -, begin with a letter and not \
          end with -: for example, sensor-frames"
     );
-    ensure!(!TAKEN.contains(&name), "{name} is the name of a library of Rust: choose another");
+    ensure!(!TAKEN.contains(&name), "{name} is a reserved Rust crate name: choose another");
     match fs::create_dir(name) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            bail!("{name} exists already: choose another name, or another folder")
+            bail!("{name} already exists: choose another name or directory")
         }
-        made => made.with_context(|| format!("could not make the folder {name}"))?,
+        made => made.with_context(|| format!("cannot create directory {name}"))?,
     }
     let module = format!("target/wasm32-unknown-unknown/release/{}.wasm", name.replace('-', "_"));
     let mut files = PROJECT.iter().chain(SDK);
@@ -59,12 +59,12 @@ pub(super) fn new(name: &str) -> Result<Answer> {
         write(&Path::new(name).join(file), &text)
     });
     if written.is_err() {
-        // Half a project would stand in the way of the next try.
+        // A partial project would block a retry.
         let _ = fs::remove_dir_all(name);
     }
-    written.with_context(|| format!("could not write into {name}"))?;
+    written.with_context(|| format!("cannot write to {name}"))?;
     let text = format!(
-        "The folder {name} has a new extension, in src/lib.rs. Next:
+        "Created an extension in {name}, with its code in src/lib.rs. Next:
 
   cd {name}
   cargo test
@@ -72,7 +72,7 @@ pub(super) fn new(name: &str) -> Result<Answer> {
   cargo build --release --target wasm32-unknown-unknown
   kubectl mqtt extension test -f extension.yaml -m 21.5
 
-README.md says how to bring it to a cluster.
+README.md explains how to deploy it to a cluster.
 "
     );
     Ok(Answer { text, json: json!({"folder": name, "module": module}), is_yes: true })

@@ -1,4 +1,4 @@
-//! What a trial has come to, as text and as JSON.
+//! The result of `extension test`, as text and JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
@@ -15,24 +15,24 @@ use serde_json::{Map, Value, json};
 use super::level;
 use crate::ctl::output::{Answer, facts};
 
-/// An HTTP request, and the status of its canned answer.
+/// An HTTP request and the status of its mock response.
 pub(super) struct Exchange {
     pub(super) request: Request,
     pub(super) url: String,
     pub(super) status: Option<u16>,
 }
 
-/// The end of the hook's call, or of a start that has failed.
+/// The result of a hook call or of a failed start.
 pub(super) struct Outcome {
     pub(super) run: DryRun,
     pub(super) event: Box<Event>,
     pub(super) exchanges: Vec<Exchange>,
-    /// The topics whose retained messages it has asked for.
+    /// The topics whose retained messages the module requested.
     pub(super) retained: BTreeSet<String>,
     pub(super) limits: ExtensionLimits,
 }
 
-/// Lines for a reader, and the same as fields.
+/// The same output as text lines and JSON fields.
 #[derive(Default, PartialEq)]
 pub(super) struct Facts {
     lines: Vec<(&'static str, String)>,
@@ -128,7 +128,7 @@ fn list(event: &Event, field: Field) -> Result<Vec<&str>> {
 }
 
 impl Outcome {
-    /// Whether the message or the filter goes on, and the module has written to it.
+    /// Whether the module accepted and modified the message or filter.
     pub(super) fn is_changed(&self) -> bool {
         self.event.editor.is_some()
     }
@@ -147,7 +147,7 @@ impl Outcome {
         }
     }
 
-    /// All that the module has done, without its cost.
+    /// The module's effects, excluding resource usage.
     pub(super) fn facts(&self) -> Result<Facts> {
         let (mut facts, event) = (Facts::default(), &*self.event);
         facts.add("Hook", "hook", Some(event.hook().name()));
@@ -176,7 +176,8 @@ impl Outcome {
         let mut requests = Vec::new();
         // Headers and bodies may hold the secrets of a manifest.
         for Exchange { request, url, status } in &self.exchanges {
-            let answer = status.map_or("no --http answers it".to_owned(), |it| it.to_string());
+            let answer =
+                status.map_or("no matching --http response".to_owned(), |it| it.to_string());
             facts.lines.push(("Requests", format!("{} {url}: {answer}", request.method)));
             requests.push(json!({"method": request.method.as_str(), "url": url, "status": status}));
         }
@@ -203,13 +204,13 @@ impl Outcome {
         facts.field("log", Value::Array(log));
     }
 
-    /// `needs` are the grants that a manifest must give.
+    /// `needs` lists the grants that the manifest must specify.
     pub(super) fn answer(&self, needs: Option<Map<String, Value>>) -> Result<Answer> {
         let Self { run: DryRun { fuel: (start_fuel, fuel), memory_bytes, .. }, limits, .. } = self;
         let mut all = self.facts()?;
         let start = match self.event.hook() {
             Hook::Start => String::new(),
-            _ => format!(" of {}, after {start_fuel} for the start", limits.fuel),
+            _ => format!(" of {}, plus {start_fuel} at start", limits.fuel),
         };
         all.lines.push(("Fuel", format!("{fuel}{start}")));
         let (used, limit) = (memory_bytes >> 10, limits.memory_bytes >> 10);
@@ -227,7 +228,7 @@ impl Outcome {
         let mut text = facts(all.lines);
         if self.run.tally.log.iter().any(|line| line.text.ends_with("is not listed in allow.http"))
         {
-            text += "A test calls no server: --http URL STATUS BODY gives an answer.\n";
+            text += "Tests send no requests: mock a response with --http URL STATUS BODY.\n";
         }
         Ok(Answer { text, json: Value::Object(all.fields), is_yes: self.verdict().1 })
     }

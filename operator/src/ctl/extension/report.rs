@@ -1,4 +1,4 @@
-//! `extension list` and `log`: what the brokers say about their extensions.
+//! `extension list` and `log`: extension status as reported by the brokers.
 
 use anyhow::{Result, ensure};
 use broker_admin_api::{
@@ -19,7 +19,7 @@ async fn all(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {
     let all: Gathered<ExtensionList> =
         brokers.read(brokers.newest().await?, path::EXTENSIONS).await?;
     for silent in &all.silent {
-        session.progress.note(&format!("without {}: {}", silent.broker, silent.reason));
+        session.progress.note(&format!("skipped {}: {}", silent.broker, silent.reason));
     }
     Ok((brokers, all))
 }
@@ -31,7 +31,7 @@ pub(super) async fn list(session: &Session) -> Result<Answer> {
 
 fn table(extensions: &[ExtensionSummary]) -> String {
     if extensions.is_empty() {
-        return "the brokers have no extension\n".to_owned();
+        return "no extensions found\n".to_owned();
     }
     let rows = extensions.iter().map(|one| {
         let tally = &one.tally;
@@ -53,13 +53,13 @@ fn table(extensions: &[ExtensionSummary]) -> String {
         Some(printable(&format!("{}: {}", one.name, one.problem.clone().or(last)?)) + "\n")
     });
     let heads =
-        ["NAME", "STATE", "MODULE", "HOOKS", "TOPICS", "CALLS", "REFUSED", "FAILED", "FUEL A CALL"];
+        ["NAME", "STATE", "MODULE", "HOOKS", "TOPICS", "CALLS", "REFUSED", "FAILED", "FUEL/CALL"];
     sections([columns(heads, rows), notes.collect()])
 }
 
 pub(super) async fn log(session: &Session, name: &str) -> Result<Answer> {
     let (brokers, all) = all(session).await?;
-    // A broker's 404 would not tell a missing extension from a missing route.
+    // A 404 would not distinguish a missing extension from a missing route.
     ensure!(
         all.answer.extensions.iter().any(|one| one.name == name),
         "the brokers have no extension {name:?}: see `extension list`, or `why extension/{name}`"
@@ -69,17 +69,17 @@ pub(super) async fn log(session: &Session, name: &str) -> Result<Answer> {
         brokers.ask(brokers.newest().await?, path::EXTENSION, &request).await?;
     ensure!(
         !found.answer.is_log_withheld,
-        "the log may quote payloads, so it needs the role operator"
+        "the log may contain payloads, so it requires the operator role"
     );
     let tally = found.answer.summary.tally;
     let lines: Vec<_> = tally.log.iter().rev().collect();
     let mut text: String = lines.iter().copied().map(line).collect();
     if lines.is_empty() {
         text +=
-            "the log is empty. It gets failures, and with allow.log what the extension writes\n";
+            "the log is empty. It records failures and, with allow.log, the extension's output\n";
     }
     if tally.log_dropped > 0 {
-        text += &format!("{} lines were left out, because too many came\n", tally.log_dropped);
+        text += &format!("{} lines were dropped by the rate limit\n", tally.log_dropped);
     }
     let json = json!({"lines": lines, "dropped": tally.log_dropped, "silent": found.silent});
     Ok(Answer { text, json, is_yes: true })

@@ -1,4 +1,4 @@
-//! The event of a trial, from the command line.
+//! Builds the sample event of `extension test` from command-line arguments.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use mqtt_protocol::topic::{matches, validate_filter};
 use crate::ctl::messages::read_file;
 
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "The sample")]
+#[command(next_help_heading = "Sample options")]
 pub(super) struct SampleArgs {
     /// The topic, topic filter or event [default: the first of --file, with "test" for each wildcard].
     #[arg(short, long)]
@@ -47,7 +47,7 @@ pub(super) struct SampleArgs {
     /// The Correlation Data.
     #[arg(long, value_name = "TEXT")]
     correlation_data: Option<String>,
-    /// The client identifier.
+    /// The client ID.
     #[arg(short = 'i', long, default_value = "test")]
     client_id: String,
     /// The username; '' for an anonymous client.
@@ -74,16 +74,16 @@ pub(super) struct SampleArgs {
     /// For authenticate: the Authentication Method.
     #[arg(long, value_name = "METHOD")]
     auth_method: Option<String>,
-    /// For authenticate: the state that the exchange's last step has kept.
+    /// For authenticate: the state saved by the previous step of the exchange.
     #[arg(long, value_name = "TEXT", requires = "auth_method")]
     auth_state: Option<String>,
-    /// For authorise: what the user wants to do.
+    /// For authorise: the requested action.
     #[arg(long, default_value = "publish")]
     action: Action,
     /// For authorise: a group of the user. May be repeated.
     #[arg(long, value_name = "NAME")]
     group: Vec<String>,
-    /// For disconnect: why the connection has ended.
+    /// For disconnect: the disconnect reason.
     #[arg(long, default_value = "normal")]
     reason: String,
 }
@@ -97,16 +97,16 @@ enum Action {
 }
 
 pub(super) fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("write = between the two parts")?;
+    let (name, value) = text.split_once('=').ok_or("expected two parts separated by =")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
 fn hex(text: &str) -> Result<Arc<[u8]>, &'static str> {
     let bytes = HEXLOWER_PERMISSIVE.decode(text.replace(char::is_whitespace, "").as_bytes());
-    bytes.map(Arc::from).map_err(|_| "write two hexadecimal digits for each byte")
+    bytes.map(Arc::from).map_err(|_| "expected two hexadecimal digits for each byte")
 }
 
-/// An event that can be made again for each run.
+/// A template from which each run builds its event.
 pub(super) struct Sample<'a> {
     args: &'a SampleArgs,
     pub(super) hook: Hook,
@@ -115,7 +115,7 @@ pub(super) struct Sample<'a> {
 }
 
 impl<'a> Sample<'a> {
-    /// Refuses a sample that no broker would show to this extension.
+    /// Rejects a sample that a broker would never pass to this extension.
     pub(super) fn new(args: &'a SampleArgs, hook: Hook, spec: &ExtensionSpec) -> Result<Self> {
         let (filters, usual) = match hook {
             Hook::Event => (&spec.events, "$events/client_connected"),
@@ -133,7 +133,7 @@ impl<'a> Sample<'a> {
             !hook.has_message()
                 || filters.is_empty()
                 || filters.iter().any(|it| matches(it, &topic)),
-            "the extension does not see {topic}: give a --topic that matches {}",
+            "the extension does not apply to {topic}: specify a --topic that matches {}",
             filters.join(" or ")
         );
         let payload = match (&args.payload, &args.payload_hex, &args.payload_file) {
@@ -148,7 +148,7 @@ impl<'a> Sample<'a> {
         Ok(Self { args, hook, topic, payload })
     }
 
-    /// It has the fields that a broker gives this hook.
+    /// Builds the event with the fields that a broker passes to this hook.
     pub(super) fn event(&self) -> Box<Event> {
         let (args, mut event) = (self.args, Event::new(self.hook));
         if !matches!(self.hook, Hook::Start | Hook::Timer | Hook::Event) {

@@ -1,4 +1,4 @@
-//! The table and the secrets of a trial, from a manifest or from a broker's configuration.
+//! Loads the spec and secrets for `extension test` from a manifest or a broker configuration.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,13 +21,13 @@ use crate::ctl::messages::read_file;
 use crate::manifest_files;
 
 pub(super) struct Source {
-    /// It has `file` if the module is one.
+    /// `file` is set if the module is a local file.
     pub(super) spec: ExtensionSpec,
     pub(super) secrets: BTreeMap<String, Vec<u8>>,
 }
 
 impl Source {
-    /// The named extension of the files and directories, or their only one.
+    /// Reads the named extension, or the only one, from the files and directories.
     pub(super) fn read(values: &[PathBuf], name: Option<&str>) -> Result<Self> {
         let (paths, mut extensions, mut others) = (manifest_files::expand(values)?, vec![], vec![]);
         for path in &paths {
@@ -68,7 +68,7 @@ impl Source {
             Some(at) => secret(others, &at.name)?,
             None => BTreeMap::new(),
         };
-        // The operator's own checks run up to its order of the module, which a trial doesn't fetch.
+        // Run the operator's validation up to the module download, which a test skips.
         let given = std::mem::take(&mut object.spec.module);
         object.spec.module.file = Some(String::new());
         let ordered = RefCell::new(None);
@@ -85,7 +85,7 @@ impl Source {
         Ok(Self { spec: ExtensionSpec { file, sha256: given.sha256, ..spec }, secrets })
     }
 
-    /// Refuses a module that the brokers would not take for this table.
+    /// Rejects a module that the brokers would not accept for this spec.
     pub(super) fn check(&self, module: &[u8], hooks: Hooks) -> Result<()> {
         if let Some(given) = &self.spec.sha256 {
             ModuleFacts::check_digest(module, given).map_err(Error::msg)?;
@@ -107,24 +107,24 @@ fn choose<'a, T>(
 ) -> Result<&'a T> {
     let names = Vec::from_iter(all.iter().map(name_of)).join(", ");
     match (all, name) {
-        ([], _) => bail!("it has no {kind}"),
+        ([], _) => bail!("no {kind} found"),
         (_, Some(name)) => {
             let found = all.iter().find(|one| name_of(one) == name);
-            found.with_context(|| format!("it has no extension {name:?}, only {names}"))
+            found.with_context(|| format!("extension {name:?} not found; available: {names}"))
         }
         ([only], None) => Ok(only),
-        _ => bail!("it has the extensions {names}: choose one with --name"),
+        _ => bail!("found the extensions {names}: choose one with --name"),
     }
 }
 
-/// The entries of a Secret of the same file. Without it there are only those of `--secret`.
+/// The entries of a Secret in the same file. If it is absent, only `--secret` applies.
 fn secret(objects: &[Value], name: &str) -> Result<BTreeMap<String, Vec<u8>>> {
     let found = objects.iter().find(|it| it["kind"] == "Secret" && name_of(it) == name);
     let Some(found) = found else { return Ok(BTreeMap::new()) };
     // The parser's error could quote a value.
     let secret = serde_json::from_value::<Secret>(found.clone()).ok();
     let secret = secret.with_context(|| {
-        format!("the Secret {name} needs base64 in data, and texts in stringData")
+        format!("the Secret {name} needs base64 in data, and strings in stringData")
     })?;
     let bytes = secret.data.into_iter().flatten().map(|(key, bytes)| (key, bytes.0));
     let texts =

@@ -1,4 +1,4 @@
-//! `extension test`: the brokers' own host runs a module in this process. Nothing leaves it.
+//! `extension test`: runs a module in-process on the broker's extension host, with no network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -21,13 +21,13 @@ use crate::ctl::messages::read_file;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct TestArgs {
-    /// The .wasm file [default: the file that --file names].
+    /// The .wasm file [default: the module specified in --file].
     #[arg(required_unless_present = "file")]
     module: Option<PathBuf>,
     /// Take topics, settings, secrets, grants and limits from a manifest file or directory, or from a broker's .toml file. May be repeated. Without one, everything is granted.
     #[arg(short, long)]
     file: Vec<PathBuf>,
-    /// Which extension, if the file has several.
+    /// The extension name, if the file defines several.
     #[arg(long, requires = "file")]
     name: Option<String>,
     /// The hook that runs after start [default: publish, or the module's only one].
@@ -42,7 +42,7 @@ pub(in crate::ctl) struct TestArgs {
     /// A retained message. May be repeated.
     #[arg(long, value_name = "TOPIC=PAYLOAD", value_parser = pair)]
     retained: Vec<(String, String)>,
-    /// The answer to the requests whose URL begins so. No request leaves this program. May be repeated.
+    /// A mock response for URLs with this prefix. No real request is sent. May be repeated.
     #[arg(long, num_args = 3, value_names = ["URL", "STATUS", "BODY"])]
     http: Vec<String>,
     #[command(flatten)]
@@ -54,20 +54,21 @@ fn hook(name: &str) -> Result<Hook, String> {
     Hook::named(name).ok_or_else(|| format!("the hooks are {}", all()))
 }
 
-/// Prints what the module does. A failure of the module is an error, after its log is printed.
+/// Prints the module's effects. If the module fails, prints its log and returns an error.
 pub(super) fn test(args: &TestArgs, is_json: bool) -> Result<bool> {
     let files = [&args.module, &args.sample.payload_file].into_iter().flatten().chain(&args.file);
     let stdin = files.filter(|path| path.as_os_str() == "-");
-    ensure!(stdin.count() <= 1, "standard input can be read only once: name a file");
+    ensure!(stdin.count() <= 1, "standard input can be read only once: specify a file");
     let answers = answers(&args.http)?;
     let source = match args.file.first() {
         Some(_) => Source::read(&args.file, args.name.as_deref())?,
         None => Source { spec: granting_all(&answers), secrets: BTreeMap::new() },
     };
     let path = args.module.as_ref().or(source.spec.file.as_ref());
-    let path = path.context("the extension's module is no file: give the .wasm file as well")?;
+    let path =
+        path.context("the extension's module is not a local file: specify the .wasm file as well")?;
     let module = read_file(path)
-        .map_err(|error| anyhow::anyhow!("{error:#}: build the module, or give its path"))?;
+        .map_err(|error| anyhow::anyhow!("{error:#}: build the module, or specify its path"))?;
     let loaded = broker_wasm::load(&module).map_err(Error::msg);
     let program = loaded.with_context(|| path.display().to_string())?;
     if !args.file.is_empty() {
@@ -131,7 +132,7 @@ fn choose(wanted: Option<Hook>, hooks: Hooks) -> Result<Hook> {
     }
 }
 
-/// Each run of it has the same clock and the same randomness.
+/// A deterministic test: every run has the same clock and random values.
 struct Trial<'a> {
     program: Arc<dyn Program>,
     now_ms: u64,
@@ -155,7 +156,7 @@ impl Trial<'_> {
             let found = self.answers.iter().rfind(|(start, _)| url.starts_with(start.as_str()));
             let response = found.map(|(_, response)| response.clone());
             let status = response.as_ref().map(|response| response.status.as_u16());
-            let missing = format!("a test calls no server: give --http {url} STATUS BODY");
+            let missing = format!("tests send no requests: specify --http {url} STATUS BODY");
             exchanges.push(Exchange { request: request.clone(), url, status });
             response.ok_or(missing)
         };
@@ -167,10 +168,10 @@ impl Trial<'_> {
         Ok(Outcome { run, event, exchanges, retained: retained.unwrap_or_default(), limits })
     }
 
-    /// The `allow` of a manifest under which this sample has this outcome.
+    /// Computes the `allow` grants needed to reproduce this outcome.
     fn needs(&self, spec: &ExtensionSpec, outcome: &Outcome) -> Result<Map<String, Value>> {
         let seen = outcome.facts()?;
-        // These services may leave no trace. But a broker that denies one says so in the log.
+        // Use of these services may be invisible, so deny each and look for the logged denial.
         let misses = |deny: fn(&mut ExtensionGrants)| {
             let mut spec = spec.clone();
             deny(&mut spec.allow);

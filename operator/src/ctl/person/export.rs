@@ -15,7 +15,7 @@ use crate::ctl::output::Answer;
 pub(in crate::ctl) struct ExportArgs {
     #[command(flatten)]
     person: PersonArgs,
-    /// Write a new file that only you can read [default: standard output].
+    /// Write to a new file that only you can read [default: standard output].
     #[arg(short, long)]
     file: Option<PathBuf>,
 }
@@ -26,7 +26,7 @@ pub(in crate::ctl) async fn export(session: &Session, args: &ExportArgs) -> Resu
     let read = inventory.messages(session, |message| {
         if message.payload.is_none() && message.payload_base64.is_none() {
             gaps.push(format!(
-                "a message to {} is too long: its payload is left out",
+                "a message to {} is too large: its payload is omitted",
                 message.topic
             ));
         }
@@ -52,7 +52,7 @@ pub(in crate::ctl) async fn export(session: &Session, args: &ExportArgs) -> Resu
     };
     let shown = path.display().to_string();
     write(path, &format!("{document:#}\n"))
-        .with_context(|| format!("could not write {shown} (choose another file with -f)"))?;
+        .with_context(|| format!("cannot write {shown} (choose another file with -f)"))?;
     Ok(Answer {
         is_yes,
         ..Answer::done(&format!("wrote {shown}"), json!({"file": shown, "gaps": gaps}))

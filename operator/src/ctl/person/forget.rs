@@ -1,4 +1,4 @@
-//! `forget`: erases a user's data, looks again, and says what went and what stays.
+//! `forget`: erases a user's data, verifies the erasure, and reports any remaining data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,21 +18,21 @@ use crate::shell::quoted;
 pub(in crate::ctl) struct ForgetArgs {
     #[command(flatten)]
     person: PersonArgs,
-    /// Say what would be removed, and change nothing.
+    /// Only list the data that would be removed.
     #[arg(long)]
     dry_run: bool,
-    /// The age at which an audit entry loses the name; 0s for now [default: 720h].
+    /// The age at which the username is erased from audit entries; 0s for now [default: 720h].
     #[arg(long, value_name = "TIME", value_parser = duration)]
     audit_term: Option<Duration>,
 }
 
-/// The answer, in phrases.
+/// The human-readable erasure report.
 #[derive(Default, Serialize)]
 struct Report {
     dry_run: bool,
     topics: Vec<String>,
     removed: Vec<String>,
-    /// Names that go at the end of their term.
+    /// Data that is erased when its retention period expires.
     later: Vec<String>,
     /// The user's data that is still in the cluster.
     left: Vec<String>,
@@ -54,7 +54,7 @@ pub(in crate::ctl) async fn forget(session: &Session, args: &ForgetArgs) -> Resu
     }
     let is_yes = report.left.is_empty();
     let next = if is_yes || args.dry_run { Vec::new() } else { vec![again] };
-    let nothing = [format!("nothing of {:?}", args.person.user)];
+    let nothing = [format!("no data for {:?}", args.person.user)];
     let text = sections([
         list("Topics", &report.topics),
         list(
@@ -63,7 +63,7 @@ pub(in crate::ctl) async fn forget(session: &Session, args: &ForgetArgs) -> Resu
         ),
         list("Later", &report.later),
         list("Not touched", &report.untouched),
-        list("Still there", &report.left),
+        list("Remaining", &report.left),
         list("Then run", &next),
     ]);
     Ok(Answer { text, json: json!(report), is_yes })
@@ -75,14 +75,16 @@ async fn plan(session: &Session, inventory: &Inventory) -> Result<Report> {
         Report { topics: request.topics.iter().cloned().collect(), ..Report::default() };
     (report.removed, report.left) = objects.fates(session);
     report.removed.extend(holdings(session, inventory, person).await?);
-    report.left.extend(gaps.iter().map(|gap| format!("the memory of a silent broker: {gap}")));
+    report
+        .left
+        .extend(gaps.iter().map(|gap| format!("in-memory data on an unreachable broker: {gap}")));
 
     let term = request.audit_term_seconds.unwrap_or(PersonRequest::AUDIT_TERM_SECONDS);
     let now = Timestamp::now().as_second();
     let entries = inventory.audit().await?;
     let due = entries.iter().filter(|line| now.abs_diff(line.time.min(now)) >= term).count();
     report.removed.extend((due > 0).then(|| format!("the name in audit entries: {due}")));
-    // The entry for this erasure is the last to lose it.
+    // This erasure's own audit entry is the last to be anonymised.
     let end = relative(now.saturating_add_unsigned(term));
     report
         .later
@@ -91,17 +93,20 @@ async fn plan(session: &Session, inventory: &Inventory) -> Result<Report> {
     let sources = super::sources(person);
     let untouched = &mut report.untouched;
     untouched.extend(
-        sources.iter().map(|source| format!("the account at the source {source}: delete it there")),
+        sources
+            .iter()
+            .map(|source| format!("the account at identity provider {source}: delete it there")),
     );
     untouched.extend(inventory.uncertain_topics());
     untouched.extend(objects.untouched.iter().cloned());
-    untouched
-        .extend(person.named_in.iter().map(|record| format!("{record} holds the name: edit it")));
+    untouched.extend(
+        person.named_in.iter().map(|record| format!("{record} contains the name: edit it")),
+    );
     untouched.push("backups, logs, and the brokers' files until they are compacted".into());
     Ok(report)
 }
 
-/// Returns the data that the brokers hold afterwards.
+/// Returns the data that remains on the brokers.
 async fn erase(session: &Session, inventory: &Inventory) -> Result<Vec<String>> {
     inventory.objects.delete(session).await?;
     for (broker, mut request) in inventory.requests() {
@@ -115,7 +120,7 @@ async fn erase(session: &Session, inventory: &Inventory) -> Result<Vec<String>> 
     holdings(session, inventory, &inventory.describe().await?).await
 }
 
-/// The user's data on the brokers, in phrases.
+/// Describes the user's data on the brokers.
 async fn holdings(
     session: &Session,
     inventory: &Inventory,
@@ -134,7 +139,7 @@ async fn holdings(
         };
         format!("{label}: {count}")
     });
-    // A manifest that stays is reported in place of its record.
+    // If the manifest remains, report it instead of its record.
     let record = person.record.iter().filter(|_| inventory.objects.fates(session).1.is_empty());
     let record = record.map(|record| format!("the client record (owner: {})", record.owner));
     let cached = person.cached.keys().map(|source| format!("the cached identity from {source}"));
@@ -143,7 +148,7 @@ async fn holdings(
     Ok(record.chain(cached).chain(sessions).chain(messages).collect())
 }
 
-/// The same erasure with its topics spelt out: no rule names them once the identity is gone.
+/// The retry command, with explicit topics: they cannot be derived once the user is deleted.
 fn command(session: &Session, inventory: &Inventory) -> String {
     let Inventory { cluster, request, .. } = inventory;
     let mut line = format!("{} -c {cluster} forget --only-given-topics", session.command());

@@ -1,4 +1,4 @@
-//! `export` and `forget`. Both start from an inventory of one user's data.
+//! Personal data commands: `export` and `forget`. Both start from an inventory of a user's data.
 
 mod export;
 mod forget;
@@ -25,13 +25,13 @@ use crate::broker_admin::BrokerEndpoint;
 struct PersonArgs {
     /// The username that the person's clients log in with.
     user: String,
-    /// A further filter of the user's topics. Repeat it for several.
+    /// An additional filter for the user's topics. May be repeated.
     #[arg(short, long, value_name = "FILTER")]
     topic: Vec<String>,
-    /// Take only the filters of --topic, and none from the user's rules.
+    /// Use only the --topic filters, not those derived from the user's ACLs.
     #[arg(long)]
     only_given_topics: bool,
-    /// Go on if several sources of identity know this name, and take the data of all these users.
+    /// If several identity providers have this username, include the data of all those users.
     #[arg(long)]
     all_sources: bool,
 }
@@ -39,11 +39,11 @@ struct PersonArgs {
 /// One user's data without its messages, and the brokers that hold it.
 struct Inventory {
     cluster: String,
-    /// Only those that answer.
+    /// The reachable brokers.
     brokers: Brokers,
-    /// The broker that is asked for the replicated state.
+    /// The broker from which the replicated state is read.
     newest: BrokerEndpoint,
-    /// The reasons why other brokers gave no answer.
+    /// The errors of the unreachable brokers.
     gaps: Vec<String>,
     request: PersonRequest,
     person: Person,
@@ -74,7 +74,7 @@ impl Inventory {
             || !person.sessions.is_empty()
             || !person.cached.is_empty();
         if let Some(other) = all.objects.other_username.as_ref().filter(|_| !is_known) {
-            bail!("the MqttUser {} has the username {other:?}: give that name", args.user);
+            bail!("the MqttUser {} has the username {other:?}: specify that instead", args.user);
         }
         if !args.all_sources {
             refuse_namesakes(&person)?;
@@ -89,8 +89,8 @@ impl Inventory {
         Ok(Self { person, ..all })
     }
 
-    /// The request for each broker. That for the replicated state is last, so that an erasure has
-    /// closed all connections before their sessions go.
+    /// One request per broker. The request for the replicated state comes last, so that an erasure
+    /// closes all connections before it deletes their sessions.
     fn requests(&self) -> Vec<(&BrokerEndpoint, PersonRequest)> {
         let others = self.brokers.all.iter().filter(|broker| broker.name != self.newest.name);
         let local = PersonRequest { local_only: true, ..self.request.clone() };
@@ -112,7 +112,7 @@ impl Inventory {
             all.uncertain_topics.extend(one.uncertain_topics);
         }
         all.events.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
-        // The broker with the connection knows more of a durable session than the state does.
+        // The client's broker has more details of a durable session than the replicated state.
         all.sessions
             .sort_by_cached_key(|one| (one.summary.client_id.clone(), one.connection.is_none()));
         all.sessions.dedup_by(|one, other| one.summary.client_id == other.summary.client_id);
@@ -145,7 +145,7 @@ impl Inventory {
         Ok(audit::read(&self.brokers, &self.newest, &query).await?.entries)
     }
 
-    /// A sentence for each filter that was left out.
+    /// Describes each omitted filter.
     fn uncertain_topics(&self) -> impl Iterator<Item = String> {
         self.person.uncertain_topics.iter().map(|filter| {
             let word = crate::shell::quoted(filter);
@@ -154,7 +154,7 @@ impl Inventory {
     }
 }
 
-/// The sources of identity that are known to have a user of this name.
+/// The identity providers known to have this username.
 fn sources(person: &Person) -> BTreeSet<&String> {
     let in_sessions = person.sessions.iter().filter_map(|one| one.summary.source.as_ref());
     person.cached.keys().chain(in_sessions).chain(&person.source).collect()
@@ -164,8 +164,8 @@ fn refuse_namesakes(person: &Person) -> Result<()> {
     let sources = sources(person);
     if sources.len() > 1 {
         bail!(
-            "the sources {sources:?} each have a user of this name, and they may be different \
-             people: add --all-sources to take the data of all"
+            "the identity providers {sources:?} each have a user of this name, who may be \
+             different people: add --all-sources to include them all"
         );
     }
     Ok(())

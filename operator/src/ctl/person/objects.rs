@@ -1,4 +1,4 @@
-//! The objects that declare or name a user.
+//! Finds and deletes the resources that define or reference a user.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::Session;
 use crate::ctl::platform::{Platform, in_time};
 use crate::kubernetes::Stored;
 
-/// Longest wait for the operator to revoke a deleted user.
+/// Timeout for the operator to revoke a deleted user.
 const GONE_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
 
@@ -21,9 +21,9 @@ const POLL: Duration = Duration::from_millis(250);
 pub(super) struct Objects {
     /// Several only if they are in conflict.
     pub(super) users: Vec<MqttUser>,
-    /// Sentences about objects that others may need.
+    /// Descriptions of objects that may be shared with other users.
     pub(super) untouched: Vec<String>,
-    /// The username of an MqttUser that only has the name as its object's name.
+    /// The actual username of an MqttUser that matches only by object name.
     pub(super) other_username: Option<String>,
 }
 
@@ -51,13 +51,13 @@ impl Objects {
             .map(|acl| format!("MqttAcl {} has the user as a subject: edit it", acl.name_any()));
         let secrets = users.iter().filter_map(|user| {
             let name = &user.spec.authentication.password.as_ref()?.given()?.name;
-            Some(format!("your Secret {name} holds the password: remove it there"))
+            Some(format!("your Secret {name} contains the password: remove it there"))
         });
         let untouched = acls.chain(secrets).collect();
         Ok(Self { other_username: named.filter(|_| users.is_empty()), users, untouched })
     }
 
-    /// The MqttUsers in words: those that [`Self::delete`] removes, and those that it leaves.
+    /// Describes the MqttUsers that [`Self::delete`] removes and those that it leaves.
     pub(super) fn fates(&self, session: &Session) -> (Vec<String>, Vec<String>) {
         let (mut removed, mut left) = (Vec::new(), Vec::new());
         for user in &self.users {
@@ -72,7 +72,7 @@ impl Objects {
         (removed, left)
     }
 
-    /// Deletes the MqttUsers, and waits until no broker knows them. Manifests in files stay.
+    /// Deletes the MqttUsers and waits until all brokers drop them. Manifest files are kept.
     pub(super) async fn delete(&self, session: &Session) -> Result<()> {
         let Platform::Kubernetes(client) = &session.platform else { return Ok(()) };
         let api = Stored::api::<MqttUser>(client, Some(&session.namespace));
@@ -92,10 +92,7 @@ impl Objects {
                 anyhow::Ok(())
             });
             gone.await.ok().with_context(|| {
-                format!(
-                    "MqttUser {name} is still there: see `{} why user/{name}`",
-                    session.command()
-                )
+                format!("MqttUser {name} still exists: see `{} why user/{name}`", session.command())
             })??;
         }
         Ok(())

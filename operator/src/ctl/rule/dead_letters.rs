@@ -23,7 +23,7 @@ pub(in crate::ctl) enum DeadLetterCommand {
     Discard {
         #[command(flatten)]
         selection: Selection,
-        /// Delete all of them.
+        /// Delete all dead letters.
         #[arg(long, required_unless_present = "limit", conflicts_with = "limit")]
         all: bool,
     },
@@ -34,7 +34,7 @@ pub(in crate::ctl) struct Selection {
     /// The rule or the bridge: NAME, rule/NAME or bridge/NAME.
     #[arg(value_name = "RULE")]
     name: String,
-    /// Only the oldest ones [default: 100 for list, all for replay].
+    /// Maximum number, oldest first [default: 100 for list, all for replay].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
     limit: Option<u64>,
 }
@@ -66,11 +66,11 @@ impl Selection {
                 && (one.name == *name || object == name.trim_start_matches("mqtt"))
         });
         match &*all {
-            [] => bail!("the brokers run no rule or bridge {name:?}: see `rule list`"),
+            [] => bail!("rule or bridge {name:?} not found: see `rule list`"),
             [one] => {
                 Ok(DeadLetterRequest { kind: one.kind, name: one.name.clone(), limit: self.limit })
             }
-            _ => bail!("a rule and a bridge have this name: say rule/{name} or bridge/{name}"),
+            _ => bail!("a rule and a bridge have this name: specify rule/{name} or bridge/{name}"),
         }
     }
 }
@@ -91,7 +91,7 @@ fn table(list: &DeadLetterList) -> Answer {
     Answer { text, json: json!(list), is_yes: true }
 }
 
-/// Repeats the request with a falling limit, so a letter that fails again is not replayed twice.
+/// Repeats the request with a decreasing limit, so a message that fails again is replayed once.
 async fn take(
     brokers: &Brokers,
     broker: &BrokerEndpoint,
@@ -114,7 +114,7 @@ async fn take(
     };
     let line = match remaining {
         0 => format!("{verb} {taken}"),
-        _ => format!("{verb} {taken}; {remaining} are left: try again when the queue has room"),
+        _ => format!("{verb} {taken}; {remaining} remain: try again when the queue has capacity"),
     };
     let json = json!(DeadLettersTaken { taken, remaining });
     Ok(Answer { is_yes: remaining == 0, ..Answer::done(&line, json) })

@@ -1,4 +1,4 @@
-//! `rule list`: the brokers' reports, joined into one line for each integration.
+//! `rule list`: aggregates the brokers' reports into one line per integration.
 
 use anyhow::Result;
 use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus};
@@ -22,7 +22,7 @@ pub(super) async fn list(session: &Session) -> Result<Answer> {
 
 fn text(all: &[IntegrationStatus]) -> String {
     if all.is_empty() {
-        return "the brokers run no rule, sink or bridge\n".to_owned();
+        return "no rules, sinks or bridges found\n".to_owned();
     }
     let object = |one: &IntegrationStatus| format!("{}/{}", one.kind.as_str(), one.name);
     let rows = all.iter().map(|one| {
@@ -46,7 +46,7 @@ fn text(all: &[IntegrationStatus]) -> String {
     sections([columns(heads, rows), problems.collect()])
 }
 
-/// The waiting messages, and the used part of the nearer limit.
+/// Formats the queue length and the utilisation of the closest limit.
 fn waiting(queue: QueueStatus) -> String {
     let percent = |used: u64, limit: u64| used.saturating_mul(100) / limit.max(1);
     let used =

@@ -1,4 +1,4 @@
-//! `rule` and `dead-letters`.
+//! The `rule` and `dead-letters` commands.
 
 mod dead_letters;
 mod list;

@@ -31,7 +31,7 @@ pub(super) struct SourceArgs {
     sql: Option<String>,
 }
 
-/// A rule, and the sinks and schemas that were found beside it.
+/// A rule with the sinks and schemas from the same source.
 pub(super) struct Source {
     pub(super) rule: RuleSpec,
     pub(super) sinks: Vec<SinkSpec>,
@@ -39,7 +39,7 @@ pub(super) struct Source {
 }
 
 impl SourceArgs {
-    /// `None` for an applied rule.
+    /// `None` if the rule must be read from the cluster.
     pub(super) fn offline(&self) -> Result<Option<Source>> {
         if let Some(sql) = self.sql.clone() {
             let rule = RuleSpec { name: "test".to_owned(), sql, ..RuleSpec::default() };
@@ -70,7 +70,7 @@ impl SourceArgs {
         sinks.retain(|sink| sink.spec.cluster_ref.name == rule.spec.cluster_ref.name);
         let (cluster, mut schemas) = (&rule.spec.cluster_ref.name, schema::Source::default());
         let rule = rule_spec(&rule);
-        // The trial reports a mistake of the SQL.
+        // SQL errors are reported later, by the test itself.
         let query = Query::parse(&rule.sql).ok();
         for name in query.as_ref().and_then(Query::schemas).unwrap_or_default() {
             schemas.add_enforced(session, Some(cluster), name).await?;
@@ -83,7 +83,7 @@ impl SourceArgs {
         let names = rules.iter().map(|rule| &*rule.name).collect::<Vec<_>>().join(", ");
         rules.retain(|rule| self.name.as_ref().is_none_or(|name| *name == rule.name));
         let Ok([rule]) = <[_; 1]>::try_from(rules) else {
-            bail!("name one of the file's rules: {names}")
+            bail!("specify one of the file's rules: {names}")
         };
         Ok(rule)
     }

@@ -1,4 +1,4 @@
-//! `rule test`: the brokers' own compiler and evaluator run in this process.
+//! `rule test`: runs the broker's rule compiler and evaluator in-process.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ pub(in crate::ctl) struct TestArgs {
     /// Read the payload from this file; - for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "payload")]
     payload_file: Option<PathBuf>,
-    /// The publisher's client identifier.
+    /// The publisher's client ID.
     #[arg(short = 'i', long, default_value = "test")]
     client_id: String,
     /// The publisher's username; '' for an anonymous client.
@@ -51,7 +51,7 @@ pub(super) fn test(source: &Source, args: &TestArgs) -> Result<Answer> {
     let kind = |name: &str| source.sinks.iter().find(|sink| sink.name == name)?.kind();
     let rule = Rule::compile_for_trial(&source.rule, kind)?;
     let user: Option<Vec<_>> = args.property.iter().map(|pair| pair.split_once('=')).collect();
-    let user = user.context("write --property as NAME=VALUE")?;
+    let user = user.context("--property must be NAME=VALUE")?;
     let given = || Ok(args.payload.clone().into());
     let now = Timestamp::now();
     let sample = Message {

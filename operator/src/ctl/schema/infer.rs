@@ -1,4 +1,4 @@
-//! `schema infer`: a manifest that live messages fit.
+//! `schema infer`: generates an MqttSchema manifest from live messages.
 
 use std::time::Duration;
 
@@ -14,20 +14,20 @@ use crate::ctl::args;
 use crate::ctl::output::{Answer, yaml};
 use crate::ctl::session::Session;
 
-/// The longest name that is made of a filter.
+/// Maximum length of a name derived from a filter.
 const NAME_BYTES_MAX: usize = 63;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct InferArgs {
-    /// The topic filter. Watching it needs the role operator, and is audited.
+    /// The topic filter. Watching it requires the operator role, and is audited.
     filter: String,
-    /// The name of the MqttSchema [default: the filter's words].
+    /// The name of the MqttSchema [default: derived from the filter].
     #[arg(long, value_parser = args::name)]
     name: Option<String>,
-    /// Learn from at most so many messages.
+    /// Maximum number of messages to sample.
     #[arg(short = 'C', long, default_value_t = 100, value_parser = value_parser!(u64).range(1..=10_000))]
     count: u64,
-    /// Watch for at most this time.
+    /// Maximum sampling time.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::args::duration)]
     timeout: Duration,
 }
@@ -41,12 +41,12 @@ pub(super) async fn infer(session: &Session, args: &InferArgs) -> Result<Answer>
         .await?;
     let all = messages.len() as u64;
     let Inferred { definition, skipped } = broker_schema::infer(messages).with_context(|| {
-        format!("none of {all} messages is JSON or Sparkplug B: write the schema")
+        format!("none of {all} messages is JSON or Sparkplug B: write the schema manually")
     })?;
-    let left_out = [(skipped, "of another format"), (too_long, "too long for a live view")];
+    let left_out = [(skipped, "in another format"), (too_long, "too long for a live view")];
     let left_out = left_out.iter().filter(|(count, _)| *count > 0);
     let left_out: String = left_out.map(|(count, why)| format!("; {count} were {why}")).collect();
-    session.progress.note(&format!("learnt from {} messages{left_out}", all - skipped));
+    session.progress.note(&format!("inferred from {} messages{left_out}", all - skipped));
     let (format, definition) = match definition.format {
         SchemaFormat::SparkplugB => ("sparkplugB", json!({})),
         _ => ("jsonSchema", serde_json::from_str(&definition.source)?),

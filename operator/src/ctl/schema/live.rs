@@ -1,4 +1,4 @@
-//! The messages that a cluster accepts now, and `schema test --live`.
+//! Sampling of live messages, and `schema test --live`.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -23,12 +23,12 @@ use crate::ctl::output::{Answer, columns, sections};
 use crate::ctl::session::Session;
 use crate::ctl::view::View;
 
-/// A broker gives one caller eight views.
+/// A broker allows eight live views per caller.
 const FILTERS_MAX: usize = 8;
-/// The most reasons in a table.
+/// Maximum failure reasons in the table.
 const REASONS_SHOWN: usize = 20;
 
-/// Which messages to take, and for how long.
+/// The filters and limits of a sampling run.
 pub(super) struct Watch<'a> {
     pub(super) filters: &'a [String],
     pub(super) count: u64,
@@ -36,8 +36,8 @@ pub(super) struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Gives each whole message to `take`, until there are enough, the time is over or the user
-    /// interrupts. Fails if there is none. Returns how many were too long to be shown whole.
+    /// Passes each complete message to `take` until the count, the timeout or an interrupt. Fails
+    /// if none arrived. Returns the number of truncated messages.
     pub(super) async fn run(
         &self,
         session: &Session,
@@ -56,7 +56,7 @@ impl Watch<'_> {
             let each = move |message: WatchedMessage| {
                 let payload = STANDARD.decode(&message.payload.base64)?;
                 if earlier.iter().any(|filter| matches(filter, &message.topic)) {
-                    // That filter's view has it too.
+                    // Duplicate: the other filter's view also reports it.
                 } else if (payload.len() as u64) < message.payload.bytes {
                     cut.set(cut.get() + 1);
                 } else {
@@ -73,7 +73,7 @@ impl Watch<'_> {
             _ = tokio::signal::ctrl_c() => {}
         }
         let (filters, cut) = (filters.join(" or "), cut.get());
-        ensure!(taken.get() + cut > 0, "no message came on {filters}: wait longer with --timeout");
+        ensure!(taken.get() + cut > 0, "no messages received on {filters}: increase --timeout");
         ensure!(taken.get() > 0, "the messages on {filters} are too long for a live view");
         Ok(cut)
     }
@@ -90,7 +90,7 @@ impl Watch<'_> {
         }
         ensure!(
             (1..=FILTERS_MAX).contains(&widest.len()),
-            "1 to {FILTERS_MAX} filters can be watched at once: give one with --topic"
+            "1 to {FILTERS_MAX} filters can be watched at once: specify one with --topic"
         );
         Ok(widest)
     }
@@ -114,7 +114,7 @@ struct Tally {
     /// By schema and version.
     passed: BTreeMap<(String, u32), u64>,
     groups: BTreeMap<(String, String), Group>,
-    /// By client. A view doesn't tell connections apart.
+    /// Keyed by client, because a live view does not distinguish connections.
     habits: BTreeMap<String, Habits>,
 }
 
@@ -182,7 +182,7 @@ pub(super) async fn test(
     };
     let too_long = watch.run(session, cluster, judge).await?;
     let Tally { tried, failed, passed, groups, .. } = tally;
-    ensure!(tried > 0, "no schema covers the messages that came: choose another --topic");
+    ensure!(tried > 0, "no schema covers the received messages: choose another --topic");
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| Reverse(group.messages));
     let reasons = groups.iter().take(REASONS_SHOWN).map(|it| {
@@ -193,10 +193,10 @@ pub(super) async fn test(
     let rows = versions.clone().map(|(name, at, n)| [name.clone(), at.to_string(), n.to_string()]);
     let mut summary = format!("{failed} of {tried} messages would fail\n");
     if too_long > 0 {
-        summary += &format!("{too_long} more were too long for a live view, and are not tried\n");
+        summary += &format!("{too_long} more were too long for a live view, and were not tested\n");
     }
     if let more @ 1.. = groups.len().saturating_sub(REASONS_SHOWN) {
-        summary += &format!("{more} rarer reasons are left out: -o json has all\n");
+        summary += &format!("{more} less frequent reasons omitted: use -o json for all\n");
     }
     let text = sections([
         summary,

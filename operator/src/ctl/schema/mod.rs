@@ -1,4 +1,4 @@
-//! `schema`: trials, which run the brokers' own checks in this process, and the brokers' reports.
+//! The `schema` commands: in-process validation tests and broker reports.
 
 mod infer;
 mod live;
@@ -16,11 +16,11 @@ use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum SchemaCommand {
-    /// Check a schema, and try it on a sample or on live messages. Nothing is enforced.
+    /// Validate a schema, and test it on a sample or live messages. Nothing is enforced.
     Test(Box<trial::TestArgs>),
     /// List the schemas that the brokers enforce, with their counters.
     List,
-    /// Show a schema's versions with their messages, and its last failures.
+    /// Show a schema's versions, message counts and recent failures.
     Describe {
         /// The MqttSchema.
         #[arg(value_name = "SCHEMA")]
@@ -28,7 +28,7 @@ pub(super) enum SchemaCommand {
     },
     /// Print or discard the messages that a schema has flagged for review.
     Flagged(report::FlaggedArgs),
-    /// Print a manifest that the live messages of a topic filter fit.
+    /// Infer an MqttSchema manifest from live messages on a topic filter.
     Infer(infer::InferArgs),
     /// Print an AsyncAPI 3 document of the topics that have schemas.
     Asyncapi,

@@ -1,11 +1,11 @@
-//! Finds the line and column of a mistake in the user's own file.
+//! Maps a schema error to a line and column in the user's file.
 //!
-//! The compiler knows a place in a definition's text. That text is a string of the file, or the JSON
-//! that an inline definition was turned into.
+//! The compiler reports positions within a definition's text, which is either a string in the file
+//! or the JSON generated from an inline definition.
 
 use serde_saphyr::granit_parser::{Event, Parser};
 
-/// A line and a character in it, both from 1.
+/// A line and column, both 1-based.
 pub(super) type Place = (usize, usize);
 
 /// The values of a YAML text, in their order.
@@ -17,7 +17,7 @@ pub(super) struct Outline<'a> {
 struct Node {
     /// Such as `[0].spec.versions[1]`, for the first document.
     path: String,
-    /// Where its key is, or else the value.
+    /// The position of the key, or of the value if there is no key.
     place: Place,
     /// Where the value starts.
     start: Place,
@@ -32,7 +32,7 @@ enum Open {
 }
 
 impl<'a> Outline<'a> {
-    /// It ends at the first error of syntax.
+    /// Parses up to the first syntax error.
     pub(super) fn of(text: &'a str) -> Self {
         let (mut nodes, mut open) =
             (Vec::new(), vec![Open::List { path: String::new(), length: 0 }]);
@@ -86,17 +86,17 @@ impl<'a> Outline<'a> {
         })
     }
 
-    /// The place of a field, or else of the nearest one that would hold it.
+    /// The position of a field, or of its nearest existing ancestor.
     pub(super) fn field(&self, path: &str) -> Option<Place> {
         let outer = path.rmatch_indices(['.', '[']).map(|(end, _)| &path[..end]);
         std::iter::once(path).chain(outer).find_map(|path| self.node(path)).map(|node| node.place)
     }
 
-    /// Where a place of `text` is in the file, if a string at or below `path` has that text.
+    /// Maps a position in `text` to the file, if `text` is a string at or below `path`.
     pub(super) fn in_string(&self, path: &str, text: &str, (line, column): Place) -> Option<Place> {
         let has_text = |node: &&Node| node.scalar.as_deref() == Some(text);
         let node = self.nodes.iter().filter(|node| node.path.starts_with(path)).find(has_text)?;
-        // A text that ends too early has its mistake behind the last line.
+        // An unexpected end of input is reported after the last line.
         let Some(wanted) = text.lines().nth(line.checked_sub(1)?) else {
             let last = text.lines().last()?.chars().count();
             return self.in_string(path, text, (text.lines().count(), last + 1));
@@ -110,7 +110,7 @@ impl<'a> Outline<'a> {
         Some((number, before + column))
     }
 
-    /// Where a place of `json` is in the file, if that was made of the value at `path`.
+    /// Maps a position in `json`, generated from the value at `path`, to the file.
     pub(super) fn in_value(&self, path: &str, json: &str, place: Place) -> Option<Place> {
         let has = |key: &str| self.node(&format!("{path}.{key}")).is_some();
         self.node(path)

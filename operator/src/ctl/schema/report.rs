@@ -1,4 +1,4 @@
-//! `schema list`, `describe`, `flagged` and `asyncapi`: what the brokers say about their schemas.
+//! `schema list`, `describe`, `flagged` and `asyncapi`: schema status from the brokers.
 
 use anyhow::{Result, ensure};
 use broker_admin_api::{
@@ -21,10 +21,10 @@ pub(in crate::ctl) struct FlaggedArgs {
     /// The MqttSchema.
     #[arg(value_name = "SCHEMA")]
     name: String,
-    /// Only the oldest ones [default: 100, or all with --discard].
+    /// Maximum number, oldest first [default: 100, or all with --discard].
     #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Delete them, and print none. This can't be undone.
+    /// Permanently delete the messages instead of printing them.
     #[arg(long)]
     discard: bool,
 }
@@ -35,11 +35,11 @@ async fn brokers(session: &Session, cluster: Option<&str>) -> Result<Brokers> {
 
 fn note_silent<T>(session: &Session, gathered: &Gathered<T>) {
     for silent in &gathered.silent {
-        session.progress.note(&format!("without {}: {}", silent.broker, silent.reason));
+        session.progress.note(&format!("skipped {}: {}", silent.broker, silent.reason));
     }
 }
 
-/// A broker's 404 would not tell a missing schema from a missing route.
+/// A 404 would not distinguish a missing schema from a missing route.
 async fn brokers_with(session: &Session, cluster: Option<&str>, name: &str) -> Result<Brokers> {
     let brokers = brokers(session, cluster).await?;
     let all: SchemaList = brokers.read(brokers.newest().await?, path::SCHEMAS).await?;
@@ -90,7 +90,7 @@ pub(super) async fn list(session: &Session) -> Result<Answer> {
     let heads =
         ["NAME", "STATE", "FORMAT", "TOPICS", "FAILURES ARE", "PASSED", "FAILED", "FLAGGED"];
     let text = match schemas.is_empty() {
-        true => "the brokers have no schema\n".to_owned(),
+        true => "no schemas found\n".to_owned(),
         false => sections([columns(heads, rows), notes.collect()]),
     };
     Ok(Answer { text, json: json!(all), is_yes: true })
@@ -124,7 +124,7 @@ pub(super) async fn describe(session: &Session, name: &str) -> Result<Answer> {
         ),
         ("Behaviour", behaviour.join(" ")),
         ("Messages", format!("{} passed, {} failed", tally.passed, tally.failed)),
-        ("Flagged", format!("{} wait for review", summary.flagged)),
+        ("Flagged", format!("{} awaiting review", summary.flagged)),
     ];
     let versions = versions.iter().map(|one| {
         let counted = tally.versions.iter().find(|counted| counted.version == one.version);
@@ -153,7 +153,7 @@ pub(super) async fn flagged(session: &Session, args: &FlaggedArgs) -> Result<Ans
     let mut request = FlaggedRequest { name: args.name.clone(), limit: args.limit };
     if args.discard {
         let mut taken = 0;
-        // A falling limit leaves the messages that are flagged meanwhile.
+        // The decreasing limit preserves messages that are flagged in the meantime.
         let remaining = loop {
             let step: DeadLettersTaken =
                 brokers.ask(broker, path::FLAGGED_DISCARD, &request).await?;

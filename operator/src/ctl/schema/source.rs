@@ -1,4 +1,4 @@
-//! The schemas of a trial: from files, or from the cluster.
+//! Loads the schemas for a test from files or from the cluster.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ use crate::manifest_files;
 
 const KIND: &str = "MqttSchema";
 
-/// Schemas by their names. One that can't be read has the reason, which matters only if it is used.
+/// Schemas by name. A schema's load error is reported only if the schema is used.
 #[derive(Default)]
 pub(in crate::ctl) struct Source {
     specs: BTreeMap<String, Result<SchemaSpec, String>>,
@@ -34,7 +34,7 @@ pub(in crate::ctl) struct Source {
 }
 
 impl Source {
-    /// Reads files and folders. A ConfigMap may also be in a manifest beside a given file.
+    /// Reads files and directories. ConfigMaps are also looked up in sibling manifests.
     pub(super) fn read(paths: &[PathBuf]) -> Result<Self> {
         let mut given = Vec::new();
         for file in manifest_files::expand(paths)? {
@@ -62,7 +62,7 @@ impl Source {
         let mut folders: Vec<_> = beside.filter_map(|(path, _)| path.parent()).collect();
         folders.dedup();
         for path in folders.into_iter().flat_map(manifest_files::in_directory).flatten() {
-            // The user has not named these files, so their faults are not this command's.
+            // Ignore errors in files that the user did not specify.
             let text = text::decode(read_file(&path).unwrap_or_default());
             if text.contains("ConfigMap") && given.iter().all(|(_, given)| *given != text) {
                 others.extend(files::objects(&text).unwrap_or_default());
@@ -94,12 +94,12 @@ impl Source {
         };
         let spec = match Admission::of::<MqttSchema>().admit(object, None) {
             _ if !is_object_name(name) => Err(format!(
-                "{}{KIND} {name}: metadata.name may hold only lower-case letters, digits, - and .",
+                "{}{KIND} {name}: metadata.name may contain only lower-case letters, digits, - and .",
                 self.start(name, "metadata.name")
             )),
             Ok(object) => schema_spec(&object, &find).map_err(|problem| {
                 let advice = match problem.reason {
-                    ProblemReason::ConfigMapMissing => ", and give its manifest with -f",
+                    ProblemReason::ConfigMapMissing => ", and pass its manifest with -f",
                     _ => "",
                 };
                 let start = self.start(name, "spec.versions");
@@ -144,20 +144,20 @@ impl Source {
 
     pub(super) fn spec(&self, name: &str) -> Result<&SchemaSpec> {
         let spec = self.specs.get(name).with_context(|| match &*self.names().join(", ") {
-            "" => format!("no given file has the schema {name:?}"),
-            names => format!("no given file has the schema {name:?}, only {names}"),
+            "" => format!("schema {name:?} not found in the files"),
+            names => format!("schema {name:?} not found in the files; available: {names}"),
         })?;
         spec.as_ref().map_err(|reason| anyhow!("{reason}"))
     }
 
-    /// Compiles a schema and compares its versions. The texts are warnings.
+    /// Compiles a schema and checks version compatibility. Also returns warnings.
     pub(super) fn compile(&self, spec: &SchemaSpec) -> Result<(Arc<Schema>, Vec<String>)> {
         let schema = Schema::compile(spec).map_err(|error| self.explain(spec, error))?;
         let warnings = schema.compatibility(None).map_err(|error| self.explain(spec, error))?;
         Ok((Arc::new(schema), warnings))
     }
 
-    /// `chosen`, and those that functions of the SQL have `named`. The latter check no topic.
+    /// Returns `chosen` plus the schemas `named` by SQL functions, which apply to no topic.
     pub(in crate::ctl) fn with_named(
         &self,
         mut chosen: Vec<Arc<Schema>>,
@@ -166,13 +166,13 @@ impl Source {
         for name in named {
             let SchemaSpec { name, versions, compatibility, .. } = self.spec(name)?.clone();
             let spec = SchemaSpec { name, versions, compatibility, ..SchemaSpec::default() };
-            // Of two with one name, the first is kept.
+            // For duplicate names, the first wins.
             chosen.push(self.compile(&spec)?.0);
         }
         Ok(Schemas::new(chosen))
     }
 
-    /// `FILE:LINE:COLUMN: ` of a field of a schema; nothing for one that is in no manifest.
+    /// The `FILE:LINE:COLUMN: ` prefix for a schema field; empty if it is not from a manifest.
     fn start(&self, name: &str, field: &str) -> String {
         let place = |file: &Outline| file.field(&format!("{}.{field}", file.object(KIND, name)?));
         self.find(place).unwrap_or_default()
@@ -206,7 +206,7 @@ impl Source {
     }
 }
 
-/// The text in which a mistake has its place.
+/// The text that an error's position refers to.
 fn text_of<'a>(spec: &'a SchemaSpec, error: &SchemaError) -> Option<&'a str> {
     match error.path.steps() {
         [Step::Key("transform")] => spec.transform.as_deref(),

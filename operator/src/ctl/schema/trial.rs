@@ -1,4 +1,4 @@
-//! `schema test`: the brokers' own checks run in this process.
+//! `schema test`: runs the broker's schema validation in-process.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,10 +21,11 @@ use crate::ctl::session::Session;
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct TestArgs {
-    /// A schema as the brokers enforce it, or with --file one of the files' schemas.
+    /// An active schema in the cluster, or with --file a schema in the files.
     #[arg(value_name = "SCHEMA", required_unless_present = "file")]
     name: Option<String>,
-    /// Read manifests from this file or folder, or a broker's .toml file; - for standard input. May be repeated.
+    /// Read manifests from this file or directory, or a broker's .toml file; - for standard input.
+    /// May be repeated.
     #[arg(short, long)]
     file: Vec<PathBuf>,
     /// The sample's topic, or the filter of --live [default: the schema's, with "test" for each wildcard].
@@ -36,7 +37,7 @@ pub(in crate::ctl) struct TestArgs {
     /// Read the payload from this file; - for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "payload")]
     payload_file: Option<PathBuf>,
-    /// The publisher's client identifier.
+    /// The publisher's client ID.
     #[arg(short = 'i', long, default_value = "test")]
     client_id: String,
     /// The publisher's username; '' for an anonymous client.
@@ -48,18 +49,18 @@ pub(in crate::ctl) struct TestArgs {
     /// A user property. May be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     property: Vec<String>,
-    /// Try it on the messages that the cluster accepts now. This needs the role operator, and is audited.
+    /// Test against the cluster's live messages. Requires the operator role, and is audited.
     #[arg(long, conflicts_with_all = ["payload", "payload_file", "client_id", "retain", "property"])]
     live: bool,
-    /// End --live after so many messages.
+    /// Stop --live after this many messages.
     #[arg(short = 'C', long, default_value_t = 1000, requires = "live", value_parser = value_parser!(u64).range(1..))]
     pub(super) count: u64,
-    /// End --live after this time.
+    /// Stop --live after this time.
     #[arg(long, value_name = "TIME", default_value = "30s", requires = "live", value_parser = crate::args::duration)]
     pub(super) timeout: Duration,
 }
 
-/// The schemas that are tried.
+/// The schemas under test.
 pub(super) struct Chosen {
     pub(super) schemas: Schemas,
     /// Their topic filters.
@@ -76,11 +77,11 @@ impl TestArgs {
     fn files(&self) -> Result<Source> {
         let stdin =
             self.file.iter().chain(&self.payload_file).filter(|path| path.as_os_str() == "-");
-        ensure!(stdin.count() <= 1, "standard input can be read only once: name a file");
+        ensure!(stdin.count() <= 1, "standard input can be read only once: specify a file");
         Source::read(&self.file)
     }
 
-    /// The named schema, or else all of the files.
+    /// Selects the named schema, or all schemas in the files.
     fn choose(&self, source: &Source) -> Result<Chosen> {
         let names = self.name.as_deref().map_or_else(|| source.names(), |name| vec![name]);
         ensure!(!source.names().is_empty(), "the files have no MqttSchema and no [[schema]]");
@@ -152,14 +153,14 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<Answer> {
     let topic = match (&args.topic, &**names, filters.first()) {
         (Some(topic), ..) => topic.clone(),
         (None, [_], Some(filter)) => filter.replace(['+', '#'], "test"),
-        _ => bail!("give --topic, or name one of the schemas: {}", names.join(", ")),
+        _ => bail!("specify --topic or one of the schemas: {}", names.join(", ")),
     };
     ensure!(is_topic(&topic), "--topic must be a topic name, without wildcards");
     let checks = schemas.for_topic(&topic).with_context(|| {
-        format!("no schema covers {topic}: give a --topic that matches {}", filters.join(" or "))
+        format!("no schema covers {topic}: specify a --topic that matches {}", filters.join(" or "))
     })?;
     let user: Option<Vec<_>> = args.property.iter().map(|pair| pair.split_once('=')).collect();
-    let (user, context) = (user.context("write --property as NAME=VALUE")?, context());
+    let (user, context) = (user.context("--property must be NAME=VALUE")?, context());
     let message = Message {
         id: 1,
         topic: &topic,
@@ -176,14 +177,14 @@ fn sample(chosen: &Chosen, args: &TestArgs) -> Result<Answer> {
     let mut answer = verdict(schemas, &checks.judge(&message, &context, None));
     if args.topic.is_none() && answer.text.contains(": the topic ") {
         answer.text +=
-            &(printable(&format!("The topic was {topic}; --topic gives another.")) + "\n");
+            &(printable(&format!("The topic was {topic}; change it with --topic.")) + "\n");
     }
     answer.text += &warning_lines(warnings);
     (answer.json["topic"], answer.json["warnings"]) = (json!(topic), json!(warnings));
     Ok(answer)
 }
 
-/// A word of the admin API, such as `refused`.
+/// The serialised name of an admin API value, such as `refused`.
 pub(super) fn word(value: impl serde::Serialize) -> String {
     json!(value).as_str().unwrap_or_default().to_owned()
 }
@@ -199,7 +200,7 @@ fn verdict(schemas: &Schemas, judgement: &Judgement) -> Answer {
         lines.chain(failures.iter().map(|it| format!("{}: {}", word(it.outcome), it.reveal())));
     let mut text: String = lines.map(|line| printable(&line) + "\n").collect();
     if text.is_empty() {
-        text += "passes: an empty retained message deletes, and is not checked\n";
+        text += "passes: an empty retained message is a deletion, and is not validated\n";
     }
     let failed = failures.iter();
     let mut json = json!({
@@ -216,7 +217,7 @@ fn verdict(schemas: &Schemas, judgement: &Judgement) -> Answer {
     Answer { text, json, is_yes: failures.is_empty() }
 }
 
-/// The message that subscribers get in the sample's place.
+/// Formats the transformed message that subscribers would receive.
 fn delivered(made: &Made) -> (String, Value) {
     let Made { topic, payload, retain, user_properties, content_type, response_topic, .. } = made;
     let mut json = json!({

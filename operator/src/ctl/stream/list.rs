@@ -11,7 +11,7 @@ pub(super) fn list(streams: &[IntegrationStatus]) -> Answer {
         Some(printable(&format!("{}: {}", one.name, one.problem.as_ref()?)) + "\n")
     });
     let text = match streams.is_empty() {
-        true => "the brokers keep no stream\n".to_owned(),
+        true => "no streams found\n".to_owned(),
         false => sections([sizes(streams), groups(streams), problems.collect()]),
     };
     Answer { text, json: json!({"items": streams}), is_yes: true }

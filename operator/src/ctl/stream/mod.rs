@@ -19,13 +19,14 @@ use super::session::Session;
 pub(super) enum StreamCommand {
     /// List the streams with their sizes, and their groups with their lags.
     List,
-    /// Print the messages of a stream, oldest first. Payloads need the role operator.
+    /// Print the messages of a stream, oldest first. Payloads require the operator role.
     Read(read::ReadArgs),
-    /// Move a group's position, so that it gets messages again or skips them.
+    /// Move a group's position to replay or skip messages.
     Rewind {
         #[command(flatten)]
         group: Group,
-        /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or after an identifier.
+        /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID
+        /// (exclusive).
         #[arg(long, value_name = "START", value_parser = start, allow_hyphen_values = true)]
         to: String,
     },
@@ -42,7 +43,7 @@ pub(super) struct Group {
     group: String,
 }
 
-/// A start, with or without the `@` that it has in a subscription.
+/// Parses a start position, with or without the `@` used in subscriptions.
 fn start(text: &str) -> Result<String, AddressError> {
     let text = text.strip_prefix('@').unwrap_or(text);
     text.parse::<Start>().map(|_| text.to_owned())
@@ -64,7 +65,7 @@ pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result
             let request = StreamRewindRequest { name, group, start: to.clone() };
             let moved: StreamGroupStatus =
                 brokers.ask(broker, path::STREAM_GROUPS_REWIND, &request).await?;
-            let line = format!("group {} goes on at {to}, with a lag of {}", moved.name, moved.lag);
+            let line = format!("group {} resumes at {to}, with a lag of {}", moved.name, moved.lag);
             Ok(Answer::done(&line, json!(moved)))
         }
         StreamCommand::DeleteGroup(group) => {
@@ -77,7 +78,7 @@ pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result
 
 fn named<'a>(all: &'a [IntegrationStatus], name: &str) -> Result<&'a StreamStatus> {
     let found = all.iter().find(|one| one.name == name).and_then(|one| one.stream.as_ref());
-    found.with_context(|| format!("the brokers keep no stream {name:?}: see `stream list`"))
+    found.with_context(|| format!("stream {name:?} not found: see `stream list`"))
 }
 
 impl Group {

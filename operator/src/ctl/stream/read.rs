@@ -14,7 +14,7 @@ use crate::ctl::session::Session;
 use crate::ctl::trace::payload;
 use crate::ctl::view::{POLL_EVERY, poll};
 
-/// The most messages that a broker puts on a page.
+/// The broker's maximum page size.
 const PAGE_MAX: u64 = 1_000;
 
 #[derive(Debug, clap::Args)]
@@ -24,16 +24,17 @@ pub(in crate::ctl) struct ReadArgs {
     pub(super) name: String,
     /// Only the topics that this filter matches.
     filter: Option<String>,
-    /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or after an identifier.
+    /// first, new, an age such as -15m, a time such as 2026-12-01T08:00:00Z, or a message ID
+    /// (exclusive).
     #[arg(long, alias = "from", default_value = "first", value_parser = start, allow_hyphen_values = true)]
     start: String,
     /// Where to stop, in the same forms [default: at the newest message].
     #[arg(long, value_parser = start, allow_hyphen_values = true)]
     end: Option<String>,
-    /// Go on with new messages, also at another broker if one fails.
+    /// Keep printing new messages, failing over between brokers.
     #[arg(short, long, conflicts_with = "end")]
     follow: bool,
-    /// End after so many messages.
+    /// Exit after this many messages.
     #[arg(short = 'C', long, value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
@@ -79,7 +80,7 @@ async fn print(session: &Session, brokers: &Lasting, args: &ReadArgs) -> Result<
                     (false, true) => {}
                 }
             }
-            Err(passing) if !args.follow => bail!("{passing}; go on with --start {start}"),
+            Err(passing) if !args.follow => bail!("{passing}; resume with --start {start}"),
             Err(passing) if passing == told => {}
             Err(passing) => {
                 session.progress.note(&passing);

@@ -29,12 +29,12 @@ use crate::backup::job::{Order, Task};
 use crate::backup::tasks::BackUp;
 
 const TICK: Duration = Duration::from_millis(500);
-/// The pause after the API server refused something.
+/// The retry delay after an API server error.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// The controller's memory of one MqttBackup.
+/// The controller's state for one MqttBackup.
 struct Known {
-    /// The status as it was written last. The cache may be behind it.
+    /// The last written status. The cache may lag behind it.
     status: MqttBackupStatus,
     not_before: Instant,
 }
@@ -186,7 +186,7 @@ fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Id
     let enrolment_ca = enrolment_ca.as_deref().map(data_of);
     status::check_enrolment_ca(&prepared.cluster, enrolment_ca.as_ref())?;
     let all = all.with_enrolment_ca(enrolment_ca);
-    // While its Secret is damaged, the authority has no keys.
+    // While its Secret is damaged, the CA has no keys.
     all.has_authority(&authority).then_some(all).ok_or_else(status::no_authority)
 }
 

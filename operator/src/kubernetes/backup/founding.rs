@@ -1,4 +1,4 @@
-//! The part of a cluster's pass that restores an archive. IO.
+//! The reconcile step that bootstraps a cluster from a backup archive. IO.
 
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
@@ -23,7 +23,7 @@ use crate::backup::job::{Order, Task};
 /// The state of a cluster's restore.
 #[derive(Default)]
 pub(in super::super) struct Founding {
-    /// The rest of the pass must wait, because the CA is not known yet.
+    /// The rest of the reconcile must wait, because the CA is not known yet.
     pub(in super::super) is_blocking: bool,
     report: Option<Failure>,
 }
@@ -40,17 +40,17 @@ impl Founding {
         status
     }
 
-    /// Takes the next step of a restore. Without one it reads only caches.
+    /// Advances a restore by one step. Reads only caches if there is no restore.
     pub(in super::super) async fn advance(
         scope: &Scope,
         object: &MqttCluster,
         cluster: &ValidatedCluster,
     ) -> Result<Self, Error> {
         match Self::take_step(scope, object, cluster).await {
-            // Only leftovers remain. The cluster's rights and certificates must not wait for them.
+            // Only cleanup remains. It must not block access control or certificates.
             Err(error) if object.status.as_ref().is_some_and(|status| status.founded) => {
                 scope.metrics.reconcile_errors.with_label_values(&["backup", error.as_str()]).inc();
-                tracing::warn!(error = error.chain(), "a leftover of a restore was not removed");
+                tracing::warn!(error = error.chain(), "cannot clean up after a restore");
                 Ok(Self::default())
             }
             outcome => outcome,
@@ -84,7 +84,7 @@ impl Founding {
                 (false, work(scope, object, cluster, source, Some(archive)).await?)
             }
             Step::Discard | Step::Nothing => {
-                // A broker that is busy with a restore may miss an answer. Its Job must go on.
+                // A broker may be unresponsive during a restore. The Job must continue.
                 if status.founded || object.spec.founded_from.source().is_none() {
                     jobs::remove(scope, &scope.caches.backups.jobs, object, |_| true).await?;
                 }
@@ -134,7 +134,7 @@ async fn work(
         (Some(_), None) => return Ok(founding::under_way(source)),
     };
     let order = json!(Order::new(spec, task));
-    // Another order has another name, so an edit replaces a failed Job at once.
+    // The name depends on the Job's inputs, so an edit replaces a failed Job at once.
     let name = format!("{}-{verb}-{:.8}", cluster.name, digest(&json!([order, cluster.uid])));
     jobs::remove(scope, &backups.jobs, object, |other| other != name).await?;
     match jobs::progress::<()>(scope, object, &name) {

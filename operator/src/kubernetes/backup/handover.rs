@@ -1,4 +1,4 @@
-//! Identities between the operator and its Jobs: packed, and split over Secrets. IO.
+//! Transfers CAs and credentials between the operator and its Jobs, split across Secrets. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::backup::archive::{pack, unpack};
 /// A Secret holds at most 1 MiB.
 const PART_BYTES: usize = 768 << 10;
 
-/// The entry of the first Secret that says which users have left the handover.
+/// The entry in the first Secret that lists the users that have claimed their credentials.
 const CLAIMS_ENTRY: &str = "claims";
 
 /// A handover, with the version of its first Secret.
@@ -80,7 +80,7 @@ pub(super) fn secrets(scope: &Scope, cluster: &ValidatedCluster) -> Vec<Arc<Secr
     parts(scope, &cluster.namespace, &cluster.uid, |part| handover_secret(&cluster.name, part))
 }
 
-/// Writes a handover. The first Secret comes last: its change announces all others.
+/// Writes a handover. The first Secret is written last, and signals that the rest are ready.
 pub(crate) async fn write(
     client: &Client,
     namespace: &str,
@@ -160,8 +160,8 @@ pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Optio
     handover
 }
 
-/// The handover that users take their credentials from. It counts once its CA is in use. So
-/// restored certificates stay valid, and a Secret without the CA's key sets no password.
+/// The handover that supplies users' credentials, once its CA is active. This keeps restored
+/// certificates valid, and stops a Secret without the CA's key from setting passwords.
 pub(in super::super) fn for_users(scope: &Scope, prepared: &Prepared) -> Option<Arc<Handover>> {
     let cluster = &prepared.cluster;
     let keeps_own_authority = cluster.awaits_backup && cluster.authority_secret.is_some();
@@ -183,6 +183,6 @@ pub(in super::super) async fn settle(
             events::warning(scope, object, None, "RestoredUsersMissing", &note).await;
         }
         Ok(()) => events::normal(scope, object, None, "Restored", &note).await,
-        Err(error) => tracing::warn!(%error, "the end of the restore was not recorded"),
+        Err(error) => tracing::warn!(%error, "cannot record the completion of the restore"),
     }
 }

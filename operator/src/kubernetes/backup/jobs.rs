@@ -1,4 +1,4 @@
-//! Starts, follows and removes Jobs. IO.
+//! Starts, tracks and deletes backup and restore Jobs. IO.
 
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt as _};
@@ -42,7 +42,7 @@ pub(super) async fn admit(
     job::admit(s3, name, remote::get(&scope.kube_client, namespace, name).await?.as_ref())
 }
 
-/// Makes a Job, after the objects that give it access.
+/// Creates a Job, after the objects that grant it access.
 pub(super) async fn start(scope: &Scope, request: &JobRequest<'_>) -> Result<(), Error> {
     let caches = &scope.caches;
     if request.work == Work::Fetch {

@@ -1,7 +1,7 @@
-//! Backups and restores on Kubernetes. Jobs do the work, so the operator mounts no volume and sees
-//! no bucket's keys. IO.
+//! Backups and restores on Kubernetes. Jobs do the work, so the operator mounts no volume and never
+//! reads bucket credentials. IO.
 //!
-//! Nothing else waits for the caches here: their CRD or their rights may not be installed yet.
+//! Nothing else waits for these caches: their CRD or RBAC rules may not be installed yet.
 
 mod controller;
 pub(super) mod founding;
@@ -60,9 +60,10 @@ impl Backups {
         })
     }
 
-    /// Why no Job can be followed.
+    /// Why Jobs cannot be tracked, if so.
     fn obstacle(&self) -> Option<Failure> {
-        let message = "the operator can't list Jobs: upgrade its chart, which grants the right";
+        let message =
+            "the operator can't list Jobs: upgrade its chart, which grants the permission";
         (!self.are_jobs_listed.load(Ordering::Relaxed)).then(|| Reason::JobFailed.because(message))
     }
 }

@@ -1,4 +1,4 @@
-//! The API calls of a manual backup or restore, with the rights of the person who runs it. IO.
+//! Kubernetes API calls for a manual backup or restore, with the caller's permissions. IO.
 
 use std::collections::HashMap;
 

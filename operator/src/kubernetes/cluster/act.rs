@@ -1,4 +1,4 @@
-//! Takes the one step that the planners chose: asks a broker, or replaces its pod. IO.
+//! Executes the planners' next step: an admin API request or a pod replacement. IO.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::Resource as _;
@@ -17,21 +17,22 @@ use crate::broker_admin::BrokerEndpoint;
 use crate::pass::balance;
 use crate::pass::membership_change::{self, Changed};
 
-/// So many failures in a row cause no Event: a leader has just changed, or a link is not up yet.
+/// Consecutive failures tolerated without an Event, as after a leader change or before a link is
+/// up.
 const FAILURES_EXCUSED: u32 = 3;
 
-/// What came of acting.
+/// The result of executing a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Acted {
-    /// Nothing was to be done.
+    /// No step was due.
     Nothing,
-    /// A step was taken: the next pass sees what came of it.
+    /// A step was executed. The next reconcile observes its effect.
     Step,
     /// A step failed.
     Failed,
 }
 
-/// Takes one step at most.
+/// Executes at most one step.
 pub(super) async fn act(
     scope: &Scope,
     cluster: &MqttCluster,
@@ -74,7 +75,7 @@ pub(super) async fn act(
     }
 }
 
-/// Takes a step that evens the load out; whether more are to come.
+/// Executes a rebalancing step. Returns whether more steps follow.
 pub(super) async fn even_out(
     scope: &Scope,
     cluster: &MqttCluster,
@@ -118,7 +119,7 @@ fn subject(plan: &Plan) -> Option<&str> {
     }
 }
 
-/// Whether the step that is taken restarts a broker or takes one out.
+/// Whether the step restarts or removes a broker.
 fn is_disruption(plan: &Plan) -> bool {
     match &plan.membership {
         Step::Remove { .. } => true,
@@ -129,7 +130,7 @@ fn is_disruption(plan: &Plan) -> bool {
 
 type Outcome = Result<String, String>;
 
-/// Changes who belongs to the brokers' group.
+/// Changes the Raft membership.
 async fn change(scope: &Scope, prepared: &Prepared, step: &Step) -> Outcome {
     let at = |broker: &str| at(scope, prepared, broker);
     let changed = membership_change::change(&*prepared.admin, at, &prepared.cluster, step).await?;
@@ -140,8 +141,8 @@ fn note(changed: &Changed) -> String {
     format!("{} {}", changed.broker, changed.what)
 }
 
-/// Replaces the pod that is next, or has its clients moved and its leadership handed over first; ends
-/// the drain of one that is not to be replaced any more.
+/// Replaces the next pod, or first drains it and transfers its leadership. Cancels the drain of a
+/// pod that no longer needs replacing.
 async fn replace(
     scope: &Scope,
     prepared: &Prepared,

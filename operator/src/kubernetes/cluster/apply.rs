@@ -1,4 +1,4 @@
-//! Applies the objects of a cluster, in an order in which each finds what it needs. IO.
+//! Applies a cluster's objects in dependency order. IO.
 
 use k8s_openapi::api::core::v1::{Pod, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -13,15 +13,15 @@ use super::super::apply::{Applied, apply as apply_one, delete};
 use super::super::error::Error;
 use super::super::scope::Scope;
 
-/// What came of applying the objects of a cluster.
+/// The result of applying a cluster's objects.
 pub(super) struct Outcome {
-    /// `Unchanged` when every one was as it shall be.
+    /// `Unchanged` if every object already matched.
     pub(super) applied: Applied,
-    /// Whether the cache shows the StatefulSet as it was built, and the ConfigMap is stored.
+    /// Whether the cached StatefulSet matches the desired one, and the ConfigMap is stored.
     pub(super) is_set_applied: bool,
-    /// Those that could not be applied.
+    /// Errors for the objects that could not be applied.
     pub(super) problems: Vec<Error>,
-    /// Why a volume can't have the size that the spec says, and the way back.
+    /// Why a volume cannot be expanded to the specified size, and how to roll back.
     pub(super) not_grown: Option<String>,
 }
 
@@ -36,7 +36,7 @@ impl Outcome {
         }
     }
 
-    /// Notes what came of one object.
+    /// Records the result for one object.
     pub(super) fn note(&mut self, outcome: Result<Applied, Error>) {
         match outcome {
             Ok(Applied::Unchanged) => {}
@@ -46,7 +46,7 @@ impl Outcome {
     }
 }
 
-/// Applies all objects; one that can't be applied holds only those back that need it.
+/// Applies all objects. A failure blocks only the objects that depend on the failed one.
 pub(super) async fn apply(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -82,7 +82,7 @@ pub(super) async fn apply(
     }
     outcome.note(forget_services(scope, cluster, &headless_service, &listener_services).await);
     outcome.note(put_budget(scope, cluster, pod_disruption_budget.as_ref()).await);
-    // The brokers come last: pods without configuration, names or walls would be worse than none.
+    // Brokers come last: pods must not start without configuration, DNS names or network policy.
     if has_all_that_brokers_need {
         let applied = put(scope, &caches.stateful_sets, &stateful_set).await;
         outcome.is_set_applied = matches!(applied, Ok(Applied::Unchanged));
@@ -103,8 +103,8 @@ async fn put_budget(
     remove(scope, cluster, budgets, &cluster.names.stateful_set()).await
 }
 
-/// What brokers could read of Kubernetes is theirs until the last pod is gone that asks for it: one
-/// that could not would not find those that have a new address.
+/// Revokes the brokers' RBAC permissions, but only once no pod uses Kubernetes discovery: such a
+/// pod could no longer find peers whose address changes.
 async fn take_rights_away(scope: &Scope, cluster: &ValidatedCluster, outcome: &mut Outcome) {
     let is_of_cluster = |pod: &Pod| {
         pod.metadata.namespace.as_ref() == Some(&cluster.namespace)
@@ -119,7 +119,7 @@ async fn take_rights_away(scope: &Scope, cluster: &ValidatedCluster, outcome: &m
     outcome.note(remove(scope, cluster, &scope.caches.roles, &name).await);
 }
 
-/// Deletes an object of this cluster if it is there.
+/// Deletes an object of this cluster if it exists.
 async fn remove<K>(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -146,7 +146,7 @@ where
     apply_one(scope, built, live.as_deref()).await
 }
 
-/// Deletes the Services of listeners that are not there any more.
+/// Deletes the Services of removed listeners.
 async fn forget_services(
     scope: &Scope,
     cluster: &ValidatedCluster,

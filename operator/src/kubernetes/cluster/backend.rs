@@ -1,4 +1,4 @@
-//! The pass's Secrets, status and Events in the API server. IO.
+//! The Kubernetes reconcile backend: stores Secrets, status and Events in the API server. IO.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -22,19 +22,19 @@ use super::super::scope::{ClusterKey, Scope};
 use super::{given_secret, kept_authority, report, volumes};
 use crate::pass::{Age, Backend, Content, Event, Pass, loss_told};
 
-/// The API server, for one pass over one cluster.
+/// API server access for one reconcile of one cluster.
 pub(super) struct ApiServer<'a> {
     pub(super) scope: &'a Scope,
     pub(super) key: &'a ClusterKey,
     object: &'a MqttCluster,
     cluster: &'a ValidatedCluster,
-    /// The types of the False conditions whose Events are no warnings.
+    /// The condition types for which False does not cause a Warning Event.
     pub(super) passing: Vec<String>,
     /// The Secrets as they were read. A write is compared with that, because the cache may be behind.
     read: Mutex<HashMap<String, Option<Arc<Secret>>>>,
 }
 
-/// Begins a pass. This reads only caches.
+/// Starts a reconcile. Reads only caches.
 pub(super) fn begin<'a>(
     scope: &'a Scope,
     key: &'a ClusterKey,
@@ -183,8 +183,8 @@ impl Backend for ApiServer<'_> {
         let patch = serde_json::json!({"spec": {"tls": {"authority": rotation}}});
         // Kubernetes deletes a Secret whose owners are all gone.
         let put_back = format!(
-            "back, without its ownerReferences if the MqttCluster or its volumes were made again \
-             since: kubectl -n {namespace} replace --force -f {secret}.yaml"
+            "back, without its ownerReferences if the MqttCluster or its volumes have since been \
+             recreated: kubectl -n {namespace} replace --force -f {secret}.yaml"
         );
         let confirm =
             format!("kubectl -n {namespace} patch mqttcluster {cluster} --type=merge -p '{patch}'");

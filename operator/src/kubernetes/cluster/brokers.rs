@@ -1,4 +1,4 @@
-//! The clusters that are prepared, and how to talk to their brokers. IO.
+//! The registry of prepared clusters and their admin API clients. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use super::{cluster_secret, data_of, dereference};
 use crate::broker_admin::{AdminIdentity, BrokerAdmin, BrokerEndpoint};
 use crate::pass::{Certificates, authority_secret};
 
-/// A cluster whose spec makes sense and whose certificates are there.
+/// A cluster with a valid spec and issued certificates.
 #[derive(Clone)]
 pub(crate) struct Prepared {
     /// The cluster.
     pub cluster: Arc<ValidatedCluster>,
-    /// Who issues its certificates; without its keys while those can't be used.
+    /// Its CAs; without keys while those are unusable.
     pub authority: Arc<Authority>,
-    /// Talks to its brokers.
+    /// The admin API client for its brokers.
     pub admin: Arc<dyn BrokerAdmin>,
     certificate: SecretData,
 }
@@ -37,13 +37,13 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
-    /// None yet.
+    /// Creates an empty registry.
     #[must_use]
     pub(crate) fn new(factory: AdminFactory, clusters: Store<MqttCluster>) -> Self {
         Self { factory, clusters, prepared: Mutex::default() }
     }
 
-    /// The cluster, once it is prepared; not what was prepared for an earlier one of its name.
+    /// Returns the prepared cluster, ignoring any earlier cluster of the same name.
     #[must_use]
     pub(crate) fn get(&self, key: &ClusterKey) -> Option<Prepared> {
         let cluster = self.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace))?;
@@ -59,8 +59,8 @@ impl Brokers {
         self.prepared.lock().remove(key);
     }
 
-    /// Prepares a cluster; connections to its brokers stay while the operator's certificate does,
-    /// and when there is no other one that can be used.
+    /// Registers a cluster. Broker connections are reused unless the operator has a new, usable
+    /// certificate.
     ///
     /// # Errors
     /// [`Error::NotPrepared`] or [`Error::AdminIdentity`].
@@ -136,7 +136,7 @@ pub(super) fn prepare_access_control(
     Some(())
 }
 
-/// Where the admin API of a broker is; `None` while its pod has no address.
+/// A broker's admin API endpoint; `None` while its pod has no address.
 pub(crate) fn endpoint(
     scope: &Scope,
     cluster: &ValidatedCluster,

@@ -1,5 +1,5 @@
-//! Gives a cluster its identity: once, and written down before anything else is made. It is a new one, or that of the
-//! volumes which an earlier cluster of its name has left. IO.
+//! Assigns the cluster ID, and persists it before anything else is created. The ID is new, or comes
+//! from the retained volumes of an earlier cluster of the same name. IO.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ use super::super::scope::{ClusterKey, Scope};
 use super::volumes;
 use crate::random;
 
-/// How soon the cache is expected to show an identity that was issued.
+/// The expected delay until the cache shows a newly assigned ID.
 const AFTER_ISSUE: Duration = Duration::from_millis(100);
 
-/// Gives an identity and waits for the change that this causes.
+/// Assigns a cluster ID and waits for the resulting watch event.
 pub(super) async fn issue(
     scope: &Scope,
     key: &ClusterKey,
@@ -34,7 +34,7 @@ pub(super) async fn issue(
     let taken_up = left.map(|id| {
         let of_it = claims.iter().filter(|claim| claim.cluster_id.as_deref() == Some(id));
         let names: Vec<&str> = of_it.map(|claim| claim.name.as_str()).collect();
-        format!("takes up the volumes of the earlier cluster {id}: {}", names.join(", "))
+        format!("adopts the volumes of the earlier cluster {id}: {}", names.join(", "))
     });
     let cluster_id = left.map_or_else(
         || new_cluster_id(scope.now().as_millisecond(), random::bytes()),
@@ -46,8 +46,7 @@ pub(super) async fn issue(
     // A status update ignores them, and the mark of an unreadable object is not a valid one.
     issued.metadata.annotations = None;
     issued.status = Some(MqttClusterStatus { cluster_id: Some(cluster_id), ..before });
-    // With the resourceVersion that was seen: over an identity that the cache doesn't show yet,
-    // this is refused.
+    // The observed resourceVersion makes this fail if an ID exists that is not cached yet.
     let params = PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() };
     let api = Stored::api::<MqttCluster>(&scope.kube_client, Some(&namespace));
     match api.replace_status(&name, &params, &Stored::new(serde_json::json!(issued))).await {

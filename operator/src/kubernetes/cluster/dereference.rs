@@ -1,4 +1,4 @@
-//! What a cluster refers to, from the caches. IO: reads only.
+//! Looks up the objects that a cluster references in the caches. IO: reads only.
 
 use jiff::Timestamp;
 use kube::ResourceExt;
@@ -17,11 +17,11 @@ use super::super::{fleet, rights};
 use super::{data_of, volumes};
 use crate::pass::expiry::Holders;
 
-/// What the operator knows beside the spec.
+/// Collects the cluster's inputs other than its spec.
 pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
     let namespace = cluster.namespace().unwrap_or_default();
     let secret = given_authority_secret(cluster);
-    // Volumes that are older than the object hold a group that an earlier cluster has founded.
+    // Volumes older than the object contain a Raft group that an earlier cluster bootstrapped.
     let takes_up =
         ClusterKey::of(cluster).zip(cluster.creation_timestamp()).is_some_and(|(key, made)| {
             volumes::claims_of(scope, &key, &cluster_id).iter().any(|claim| claim.created < made.0)
@@ -40,13 +40,13 @@ pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) ->
     }
 }
 
-/// The entries of a Secret that a user made and labelled for the operator.
+/// The entries of a user-provided Secret that has the operator's watch label.
 pub(crate) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<SecretData> {
     let secret = scope.caches.given_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
     Some(data_of(&secret))
 }
 
-/// How near the cluster's certificates are to their end.
+/// How close the cluster's certificates are to expiry.
 pub(super) fn outlook(
     scope: &Scope,
     key: &ClusterKey,
@@ -75,7 +75,7 @@ pub(super) fn outlook(
     holders.outlook(cluster, now)
 }
 
-/// The volume size in the StatefulSet that is there.
+/// The volume size in the existing StatefulSet.
 pub(super) fn volume_size(scope: &Scope, cluster: &ValidatedCluster) -> Option<String> {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
     let stateful_set = scope.caches.stateful_sets.get(&at)?;
@@ -94,7 +94,7 @@ pub(super) fn has_default_requests(scope: &Scope, cluster: &ValidatedCluster) ->
     )
 }
 
-/// When the cluster's StatefulSet was made; `None`: it is not there yet.
+/// When the cluster's StatefulSet was created; `None` if it does not exist yet.
 pub(super) fn set_created(scope: &Scope, cluster: &ValidatedCluster) -> Option<Timestamp> {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
     let set = scope.caches.stateful_sets.get(&at)?;
@@ -102,8 +102,8 @@ pub(super) fn set_created(scope: &Scope, cluster: &ValidatedCluster) -> Option<T
     set.metadata.creation_timestamp.as_ref().filter(|_| is_own).map(|created| created.0)
 }
 
-/// How many brokers run or are to be begun with, whatever the spec says: those of the StatefulSet;
-/// before it is there, those that have volumes of this cluster.
+/// The current number of brokers, regardless of the spec: the StatefulSet's replicas or, before it
+/// exists, the brokers that have volumes of this cluster.
 pub(super) fn running(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> u16 {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
     match scope.caches.stateful_sets.get(&at) {
@@ -115,7 +115,7 @@ pub(super) fn running(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluste
     }
 }
 
-/// How many brokers there shall be now.
+/// The desired number of brokers for this reconcile.
 pub(super) fn replicas(
     scope: &Scope,
     key: &ClusterKey,

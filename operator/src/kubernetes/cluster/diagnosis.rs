@@ -1,4 +1,4 @@
-//! The diagnosis for the console, from the caches. It costs no call of the API server. IO.
+//! Builds the console's diagnosis from the caches, without API server requests. IO.
 
 use operator_api::MqttClusterStatus;
 use operator_api::latest::MqttCluster;
@@ -9,7 +9,7 @@ use super::super::rights;
 use super::super::scope::{ClusterKey, Scope};
 use super::brokers::{Prepared, endpoint};
 
-/// Tells the brokers what is wrong with the cluster, whose status is `status`, and with its objects.
+/// Sends the brokers the diagnosis of the cluster's `status` and of its objects.
 pub(super) async fn tell(
     scope: &Scope,
     key: &ClusterKey,

@@ -1,4 +1,4 @@
-//! Looks for what keeps a cluster from being `Ready` and is no business of the planners. IO: asks for
+//! Finds volume and pod problems that block `Ready` and that the planners do not handle. IO: lists
 //! Events, but only while a pod is missing.
 
 use k8s_openapi::api::core::v1::Event;
@@ -39,7 +39,7 @@ async fn refused_pod(
     let uid = scope.caches.stateful_sets.get(&at)?.metadata.uid.clone()?;
     let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
     let events = scope.api::<Event>(&cluster.namespace).list(&params).await.inspect_err(|error| {
-        tracing::debug!(error = told(error), "the StatefulSet's Events were not read");
+        tracing::debug!(error = told(error), "cannot read the StatefulSet's Events");
     });
     of_missing_pods(&missing, &events.ok()?.items)
 }

@@ -1,4 +1,4 @@
-//! Which spec is acted upon: the newest one, or while that can't be, the one accepted last. IO:
+//! Selects the effective spec: the latest if it is valid, otherwise the last accepted one. IO:
 //! reads caches only.
 
 use std::sync::Arc;
@@ -12,20 +12,20 @@ use super::super::fleet;
 use super::super::scope::{ClusterKey, Scope};
 use super::{backend, dereference};
 
-/// The spec that is acted upon.
+/// The effective spec.
 pub(super) struct InForce {
-    /// The cluster as this spec wants it.
+    /// The cluster as validated from this spec.
     pub(super) cluster: Arc<ValidatedCluster>,
-    /// The spec as it is kept.
+    /// The spec in its stored form.
     pub(super) record: String,
-    /// Why it is not the newest one; empty when it is.
+    /// Why the latest spec was rejected; empty if it is in effect.
     pub(super) problems: Vec<Problem>,
 }
 
-/// Finds the spec that is acted upon.
+/// Determines the effective spec.
 ///
 /// # Errors
-/// Why the newest spec can't be acted upon, when none was accepted before.
+/// The problems of the latest spec, if no spec was accepted before.
 pub(super) fn find(
     scope: &Scope,
     key: &ClusterKey,
@@ -46,7 +46,7 @@ pub(super) fn find(
         });
         newest.or_else(|problems| {
             let kept = fleet::config_map(&scope.caches, key);
-            // A given authority that is gone since then is told with the certificates.
+            // An external CA Secret that has since been deleted is reported with the certificates.
             let facts = ClusterFacts { has_authority_secret: true, ..facts };
             let in_force = kept.and_then(|kept| {
                 let kept = accepted::recall(cluster, &kept)?;
@@ -60,7 +60,7 @@ pub(super) fn find(
     })
 }
 
-/// Puts an accepted spec in force. It gets the old release if its own failed here or elsewhere.
+/// Activates an accepted spec, with the previous release if its own failed in any cluster.
 fn with_release(
     cluster: &MqttCluster,
     mut validated: ValidatedCluster,

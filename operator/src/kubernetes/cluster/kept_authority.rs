@@ -1,7 +1,8 @@
-//! The Secrets with a cluster's CAs outlive it, so that a cluster that is made again keeps the certificates of its devices. IO.
+//! Retains a cluster's CA Secrets after deletion, so that device certificates remain valid if the
+//! cluster is recreated. IO.
 //!
-//! Where volumes are retained, they own the authority's Secret too, and it goes with the last of them. That Secret owns the one
-//! of the enrolment CA. [`operator_core::cluster::retention`] decides the order of the writes.
+//! Retained volumes co-own the CA Secret, which is deleted with the last of them. That Secret owns
+//! the enrolment CA's Secret. [`operator_core::cluster::retention`] determines the write order.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use super::super::scope::{ClusterKey, Scope};
 use super::{cluster_secret, data_of, volumes};
 use crate::pass::authority_secret;
 
-/// Whether an earlier cluster has left this Secret for the next one.
+/// Whether this Secret was retained from an earlier cluster.
 pub(super) fn is_left(
     scope: &Scope,
     key: &ClusterKey,
@@ -32,13 +33,13 @@ pub(super) fn is_left(
     let (name, owners) = (secret.name_any(), secret.owner_references());
     let mut controllers = owners.iter().filter(|owner| owner.controller == Some(true));
     if name == cluster.names.enrolment_ca_secret() {
-        // A copy that was put back names no owner that is still there.
+        // A restored copy references no existing owner.
         if controllers.all(|owner| owner.kind == "MqttCluster" && owner.name == cluster.name)
             && volumes::had_enrolment_ca(scope, key, cluster)
         {
             return true;
         }
-        // It is left with the authority that this cluster has taken up.
+        // It was retained with the CA Secret that this cluster has adopted.
         let keeper = keeper_of(scope, cluster, None);
         return keeper.is_some_and(|keeper| owners.iter().any(|owner| owner.uid == keeper.uid));
     }
@@ -75,7 +76,7 @@ fn is_named_by(claims: &[Claim], secret: &Secret) -> bool {
             .is_some_and(|root| is_authority_of(claims, &root))
 }
 
-/// A Secret of the operator from the cache, whoever controls it.
+/// A cached operator-created Secret, regardless of its controller.
 pub(super) fn cached(scope: &Scope, key: &ClusterKey, name: &str) -> Option<Arc<Secret>> {
     scope.caches.own_secrets.get(&ObjectRef::new(name).within(&key.namespace))
 }
@@ -92,7 +93,7 @@ pub(super) fn retained_external(
     })
 }
 
-/// The volumes that an authority stays with. Its root is named on them first.
+/// The volumes that co-own a CA Secret. The root is recorded on them first.
 pub(super) async fn volumes_of(
     scope: &Scope,
     key: &ClusterKey,
@@ -117,8 +118,8 @@ pub(super) fn owns_enrolment_ca(
         .is_some_and(|enrolment| enrolment.owner_references().iter().any(is_it))
 }
 
-/// The authority's Secret, as an owner. The cache may be behind, and an owner that is left out would be removed; so that of the
-/// `live` Secret stands in.
+/// An owner reference to the CA Secret. The cache may lag, and an omitted owner would be removed,
+/// so this falls back to the reference on the `live` Secret.
 pub(super) fn keeper_of(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -146,7 +147,7 @@ pub(super) async fn store(
     remove_entries(scope, &wanted, live).await?;
     let owners = wanted.owner_references_mut();
     owners.extend(further);
-    // In the order in which Kubernetes keeps them: any other would be written again and again.
+    // Keep the live order: any other would cause a write on every reconcile.
     let kept = live.map_or(&[][..], |live| live.owner_references());
     owners.sort_by_key(|owner| {
         kept.iter().position(|kept| kept.uid == owner.uid).unwrap_or(kept.len())
@@ -155,7 +156,7 @@ pub(super) async fn store(
     if let Some(live) = &mut live
         && ensure_controlled_by(live, &cluster.uid).is_err()
     {
-        // Taken up: from here on it is this cluster's.
+        // Adopted: this cluster now owns it.
         live.metadata.owner_references.clone_from(&wanted.metadata.owner_references);
         // It is written even if nothing else differs.
         live.data = None;
@@ -163,8 +164,8 @@ pub(super) async fn store(
     apply(scope, &wanted, live.as_ref()).await.map(drop)
 }
 
-/// Removes what a rotation is done with, and writes the rest in the same request. Applying
-/// would leave the entries of a Secret that somebody has restored from a copy.
+/// Removes obsolete rotation entries and writes the rest in one request. Server-side apply would
+/// not remove entries from a Secret that was restored from a copy.
 async fn remove_entries(
     scope: &Scope,
     wanted: &Secret,

@@ -1,7 +1,6 @@
-//! The controller of MqttClusters: the steps of [`crate::pass`], with pods as brokers. IO.
+//! The MqttCluster controller: runs the steps of [`crate::pass`] with brokers as pods. IO.
 //!
-//! Every pass derives all anew from what is found and takes at most one step that disturbs a
-//! broker.
+//! Each reconcile starts from the observed state and executes at most one disruptive step.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,19 +47,18 @@ pub(super) use dereference::given_secret;
 use in_force::InForce;
 use plan::Plan;
 
-/// How soon a cluster is looked at again after a step: the caches need a moment.
+/// The requeue delay after a step, which lets the caches catch up.
 const NEXT_STEP: Duration = Duration::from_millis(100);
-/// How soon a cluster that is not at rest is looked at again.
+/// The requeue delay while a cluster is converging.
 const BUSY: Duration = Duration::from_secs(1);
-/// How soon a cluster at rest is looked at again: its brokers are asked, the API server is not.
+/// The requeue delay in steady state, which polls the brokers but not the API server.
 const AT_REST: Duration = Duration::from_secs(10);
-/// How soon a cluster that can't be acted upon is looked at again, beside when it changes.
+/// The requeue delay for an invalid cluster. A change triggers a reconcile sooner.
 const INVALID: Duration = Duration::from_mins(5);
-/// How soon, at the latest, brokers that something is under way with are looked at again although
-/// the API server refuses something.
+/// The maximum backoff after API server errors while a broker operation is in progress.
 const BUSY_REFUSED: Duration = Duration::from_secs(5);
 
-/// Brings one cluster a step nearer to what its spec says.
+/// Moves one cluster a step towards its spec.
 pub(super) async fn reconcile(
     cluster: Arc<MqttCluster>,
     scope: Arc<Scope>,
@@ -75,14 +73,14 @@ pub(super) async fn reconcile(
     outcome
 }
 
-/// Finds the spec in force and the archive to restore, and then runs the pass.
+/// Determines the effective spec and the archive to restore, then reconciles.
 async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Error> {
     let Some(key) = ClusterKey::of(cluster) else {
         let name = cluster.name_any();
         return Err(Error::NoNamespace { kind: "MqttCluster".into(), name });
     };
     if cluster.metadata.deletion_timestamp.is_some() {
-        // What it owns goes with it, by owner references and the volumes' retention policy.
+        // Owner references and the volume retention policy clean up its objects.
         scope.forget(&key);
         scope.rights.wake(&key);
         return Ok(Action::await_change());
@@ -117,7 +115,7 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     run(scope, &key, cluster, in_force, alarms, &founding).await
 }
 
-/// The pass. `alarms` tell of certificates that cert-manager does not renew.
+/// Runs the reconcile steps. `alarms` describe certificates that cert-manager fails to renew.
 async fn run(
     scope: &Scope,
     key: &ClusterKey,
@@ -191,11 +189,11 @@ async fn run(
     Ok(Action::requeue(outlook.shorten(ended.pause(scope, &key.to_string()), now)))
 }
 
-/// The certificates of all brokers that are wanted or run; those of others go.
+/// Issues certificates for all desired or running brokers, and deletes those of other brokers.
 async fn issue(pass: &Pass<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certificates<Error> {
     let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
     let brokers = dereference::running(scope, key, cluster).max(cluster.replicas);
-    // A clean-up may have taken the ConfigMap too.
+    // A cleanup may have deleted the ConfigMap too.
     let prepared = || scope.brokers.get(key).map(|prepared| prepared.authority);
     let recall = || mounted::authority_in_force(scope, cluster).or_else(prepared);
     let mut made = pass.issue(brokers, recall).await;
@@ -207,22 +205,22 @@ async fn issue(pass: &Pass<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certifica
     made
 }
 
-/// What a pass came to, as far as it decides about the next one.
+/// The reconcile results that determine the requeue delay.
 #[derive(Clone, Copy)]
 struct Ended {
     acted: Acted,
-    /// The API server refused something.
+    /// An API server request failed.
     is_refused: bool,
-    /// Nothing is under way with the brokers.
+    /// No broker operation is in progress.
     is_settled: bool,
     /// Something was written that the caches may not show yet.
     is_written: bool,
-    /// Nothing changes until something else does.
+    /// No further progress is possible without an external change.
     is_at_rest: bool,
 }
 
 impl Ended {
-    /// How soon the cluster is looked at again.
+    /// The requeue delay.
     fn pause(self, scope: &Scope, key: &str) -> Duration {
         if self.acted != Acted::Failed && !self.is_refused {
             scope.backoff.succeeded(key);
@@ -277,7 +275,7 @@ async fn apply_objects(
     outcome
 }
 
-/// What is done after a failed pass: the API server and the brokers get time to recover.
+/// The error policy: backs off so that the API server and the brokers can recover.
 pub(super) fn on_error(cluster: Arc<MqttCluster>, error: &Error, scope: Arc<Scope>) -> Action {
     let name = cluster.name_any();
     let namespace = cluster.namespace().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What pods mount: the trust in their ConfigMap, their Secrets, and when the kubelet refreshes them. IO.
+//! Files mounted in broker pods: trust anchors, Secrets, and triggering kubelet refreshes. IO.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use serde_json::json;
 use super::super::error::Error;
 use super::super::scope::{ClusterKey, Scope};
 
-/// The annotation of a pod with the version of the integrations' copies.
+/// The pod annotation with the version of the integrations' Secret copies.
 const COPIES_ANNOTATION: &str = "mqtt.dunlin.io/integration-copies";
-/// The annotation by which a pod that is behind a rotation makes the kubelet refresh its files.
+/// The annotation that makes the kubelet refresh a pod that lags behind a CA rotation.
 const REFRESH_ANNOTATION: &str = "mqtt.dunlin.io/certificates-refreshed";
-/// How often that is done. One time may be too early: the kubelet has caches of its own.
+/// The refresh interval. A single refresh may be too early, because the kubelet has caches.
 const REFRESH_SECONDS: i64 = 5;
 
-/// What the brokers are told of their authority.
+/// The trust anchors for the brokers' ConfigMap.
 pub(super) fn trust(authority: &Authority) -> TrustAnchors {
     TrustAnchors {
         root: authority.root_bundle_pem(),
@@ -34,8 +34,7 @@ pub(super) fn trust(authority: &Authority) -> TrustAnchors {
     }
 }
 
-/// What the brokers were last told of their authority: it recognises what was issued and issues
-/// nothing.
+/// The CAs last published to the brokers. They have no keys, so can verify but not issue.
 pub(super) fn authority_in_force(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -60,7 +59,7 @@ pub(super) fn authority_in_force(
     Authority::without_keys(&certificates).ok().map(Arc::new)
 }
 
-/// Deletes the Secrets of brokers that are not wanted and not running any more.
+/// Deletes the Secrets of brokers that are neither desired nor running.
 pub(super) async fn forget_peers(
     scope: &Scope,
     key: &ClusterKey,
@@ -79,7 +78,7 @@ pub(super) async fn forget_peers(
     Ok(())
 }
 
-/// Has all pods read the present copies for sinks and bridges.
+/// Makes all pods refresh their Secret copies for sinks and bridges.
 pub(super) async fn refresh_copies(scope: &Scope, cluster: &ValidatedCluster) {
     let at = ObjectRef::new(&cluster.names.integration_secret()).within(&cluster.namespace);
     if let Some(version) = scope.caches.own_secrets.version(&at) {
@@ -88,7 +87,7 @@ pub(super) async fn refresh_copies(scope: &Scope, cluster: &ValidatedCluster) {
     }
 }
 
-/// Has these pods read their certificates and trust again.
+/// Makes these pods refresh their certificates and trust anchors.
 pub(super) async fn refresh_certificates(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -115,7 +114,9 @@ async fn refresh(
         }
         match api.patch(&name, &PatchParams::default(), &patch).await {
             Ok(_) => scope.metrics.writes.with_label_values(&["Pod"]).inc(),
-            Err(error) => tracing::warn!(name, %error, "a pod gets changed credentials late"),
+            Err(error) => {
+                tracing::warn!(name, %error, "cannot trigger a volume refresh; the pod will receive changed credentials late")
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Asks every broker of a cluster how it is, and looks at its pod. IO.
+//! Collects the status of each broker and its pod. IO.
 
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -12,7 +12,7 @@ use operator_core::rollout::{Instance, Observed, PULL_FAILURES, Readiness};
 use super::super::scope::{ClusterKey, Scope};
 use super::brokers::{Prepared, endpoint};
 
-/// The label by which a StatefulSet tells its revisions apart.
+/// The label that identifies a pod's StatefulSet revision.
 const REVISION_LABEL: &str = "controller-revision-hash";
 /// The kubelet's reasons for a container that has its image and doesn't start.
 const FAILURES: [&str; 3] =
@@ -32,7 +32,7 @@ pub(super) async fn observe(scope: &Scope, key: &ClusterKey, prepared: &Prepared
         async move {
             let name = cluster.names.broker(ordinal);
             let status = match endpoint(scope, cluster, ordinal) {
-                None if instance.is_none() => Err("its pod is not there".to_owned()),
+                None if instance.is_none() => Err("its pod does not exist".to_owned()),
                 None => Err("its pod has no address yet".to_owned()),
                 Some(endpoint) => {
                     prepared.admin.status(&endpoint).await.map_err(|error| error.chain())
@@ -44,7 +44,7 @@ pub(super) async fn observe(scope: &Scope, key: &ClusterKey, prepared: &Prepared
     join_all(asked).await
 }
 
-/// The wanted template of a cluster's pods; `None` while the StatefulSet is behind its spec.
+/// The desired pod template revision; `None` while the StatefulSet lags behind its spec.
 pub(super) fn wanted_template(scope: &Scope, cluster: &ValidatedCluster) -> Option<String> {
     let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
     let stateful_set = scope.caches.stateful_sets.get(&at)?;
@@ -73,7 +73,7 @@ fn instance(pod: &Pod) -> Instance {
     }
 }
 
-/// Why a pod can't start, when the platform knows.
+/// Why a pod cannot start, if Kubernetes reports a reason.
 pub(crate) fn failure(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let containers: &[ContainerStatus] = status.container_statuses.as_deref().unwrap_or_default();
@@ -101,5 +101,5 @@ pub(crate) fn failure(pod: &Pod) -> Option<String> {
 fn crashing(container: &ContainerStatus) -> Option<String> {
     let code = container.state.as_ref()?.terminated.as_ref()?.exit_code;
     (container.restart_count > 1 && code != 0)
-        .then(|| format!("CrashLoopBackOff: {} ends with exit code {code}", container.name))
+        .then(|| format!("CrashLoopBackOff: {} exited with code {code}", container.name))
 }

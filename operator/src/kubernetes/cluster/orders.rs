@@ -1,6 +1,6 @@
-//! Keeps the cert-manager `Certificate`s of a cluster. IO; `operator_core::cert_manager` decides.
+//! Reconciles a cluster's cert-manager `Certificate`s. IO; `operator_core::cert_manager` decides.
 //!
-//! They follow the newest spec, which comes into force only when their Secrets are there.
+//! They follow the latest spec, which takes effect only once their Secrets exist.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -24,12 +24,12 @@ use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
 use super::in_force::{self, InForce};
 
-/// How soon orders that are not filled are read again.
+/// The poll interval for pending Certificates.
 const UNFILLED: Duration = Duration::from_secs(5);
-/// How soon filled ones are, to notice a renewal that fails. A renewed Secret is noticed at once.
+/// The poll interval for issued ones, to detect failed renewals. Renewed Secrets are watched.
 const FILLED: Duration = Duration::from_mins(5);
 
-/// The last look at the orders of each cluster, so that not every pass asks the API server.
+/// The last poll of each cluster's Certificates, which avoids a request on every reconcile.
 #[derive(Default)]
 pub(crate) struct Orders(Mutex<HashMap<ClusterKey, Look>>);
 
@@ -47,7 +47,7 @@ struct Inputs {
     uid: Option<String>,
     generation: Option<i64>,
     is_ready: bool,
-    /// The versions of the ordered Secrets.
+    /// The resource versions of the Certificates' Secrets.
     secrets: Vec<Option<String>>,
 }
 
@@ -58,8 +58,8 @@ impl Orders {
     }
 }
 
-/// Places the orders of the newest spec, and finds the spec that is acted upon. The second part tells of certificates of
-/// other CAs that are in use and are not renewed.
+/// Applies the latest spec's Certificates, and determines the effective spec. Also returns warnings
+/// for external certificates that are in use but are not being renewed.
 ///
 /// # Errors
 /// As [`in_force::find`].
@@ -76,7 +76,7 @@ pub(super) async fn find_in_force(
     Ok((found?, alarms.collect()))
 }
 
-/// How soon a spec with these problems is looked at again, if they may end without a change of an object that is watched.
+/// The requeue delay for problems that may resolve without a watch event.
 pub(super) fn pause(problems: &[Problem]) -> Option<Duration> {
     use ProblemReason::{CertificateNotIssued, CertificatePending, CertificateUnusable};
     let may_end = |problem: &Problem| {
@@ -85,7 +85,7 @@ pub(super) fn pause(problems: &[Problem]) -> Option<Duration> {
     problems.iter().any(may_end).then_some(UNFILLED)
 }
 
-/// Places the orders of a spec, and returns why some are not filled.
+/// Applies a spec's Certificates, and returns why any are still pending.
 async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<Delay> {
     let (orders, generation) = (orders(cluster), cluster.metadata.generation);
     let version = |order: &Order| {
@@ -116,7 +116,7 @@ async fn place(scope: &Scope, key: &ClusterKey, cluster: &MqttCluster) -> Vec<De
     delays
 }
 
-/// Whether the cluster ordered something before this process started.
+/// Whether the cluster requested a Certificate before this process started.
 fn has_ordered_secret(scope: &Scope, key: &ClusterKey) -> bool {
     let is_ordered = |secret: &Secret| {
         secret.metadata.namespace.as_ref() == Some(&key.namespace)

@@ -1,4 +1,4 @@
-//! What the planners say about a cluster as it was found. Pure but for the caches it reads.
+//! Runs the planners on a cluster's observed state. Pure, except for cache reads.
 
 use jiff::Timestamp;
 use kube::runtime::reflector::ObjectRef;
@@ -17,7 +17,7 @@ use super::super::scope::{ClusterKey, Scope};
 use super::observe::wanted_template;
 use super::volumes;
 
-/// What was found and what follows from it.
+/// The observed state and the planners' decisions.
 pub(super) struct Plan {
     pub(super) brokers: Vec<Observed>,
     pub(super) wanted: Wanted,
@@ -26,15 +26,15 @@ pub(super) struct Plan {
     policy: PolicyState,
     /// Volumes that keep brokers from starting.
     pub(super) obstacles: Option<Obstacles>,
-    /// What to say of volumes that have more room than the spec wants.
+    /// The message for volumes that are larger than the spec requests.
     pub(super) larger_volumes: Option<String>,
     /// Whether queues fit into a memory limit that only the pods have.
     queues_fit: Option<Finding>,
 }
 
 impl Plan {
-    /// Asks the planners. `None`: the rollout's history has changed, and the next pass stores it before
-    /// anything is done. `is_applied` says that the cached StatefulSet is that of this spec.
+    /// Runs the planners. Returns `None` if the rollout history changed: the next reconcile must
+    /// store it first. `is_applied` means that the cached StatefulSet matches this spec.
     pub(super) fn make(
         scope: &Scope,
         key: &ClusterKey,
@@ -66,14 +66,14 @@ impl Plan {
             policy_revision: policy.wanted_revision.clone(),
             is_membership_aligned: membership == membership::Step::Aligned,
         };
-        // Right after a start the policy is not compiled yet, and nobody could be seen enforcing it.
+        // Just after startup the policy is not compiled, so its enforcement cannot be checked.
         let can_roll = template.is_some() && policy.is_known();
         let mut rollout = scope.settings.fleet.with(key, &cluster.uid, |history, others| {
             let (wanted, observed, is_obstructed) = (&wanted, &*brokers, obstacles.is_some());
             let situation =
                 Situation { cluster, before, wanted, observed, others, is_obstructed, now };
             if !can_roll {
-                let message = "the StatefulSet or the policy is being brought up to date".into();
+                let message = "the StatefulSet or the policy is being updated".into();
                 let wait = NextStep::Wait { reason: WaitReason::BrokerNotSettled, message };
                 return Some(situation.suspend(history.clone(), wait));
             }
@@ -106,7 +106,7 @@ impl Plan {
         })
     }
 
-    /// Whether nothing is under way with the brokers.
+    /// Whether no broker operation is in progress.
     pub(super) fn is_settled(&self) -> bool {
         self.membership == membership::Step::Aligned && self.rollout.step == NextStep::Done
     }
@@ -116,7 +116,7 @@ impl Plan {
         self.membership == membership::Step::Aligned && self.rollout.is_held()
     }
 
-    /// The types of the conditions that are False only while the operator is at work.
+    /// The condition types that are False only while an operation is in progress.
     pub(super) fn passing(
         &self,
         before: &MqttClusterStatus,
@@ -126,7 +126,7 @@ impl Plan {
         Course { before, after, brokers, membership, rollout, policy }.passing()
     }
 
-    /// The status that says all this.
+    /// Builds the status from this plan.
     pub(super) fn status(
         &self,
         cluster: &ValidatedCluster,

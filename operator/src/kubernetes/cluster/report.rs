@@ -1,4 +1,4 @@
-//! Writes a cluster's status when it differs, and says what changed as Events. IO.
+//! Writes a cluster's status when it changes, and emits Events for the changes. IO.
 
 use std::time::Duration;
 
@@ -20,23 +20,23 @@ use super::apply::Outcome;
 use super::in_force::InForce;
 use super::plan::Plan;
 
-/// How often the numbers of clients are written when nothing else changes.
+/// How often client counts are written when nothing else changes.
 const COUNTERS_EVERY: Duration = Duration::from_secs(60);
 
-/// What of a cluster could not be brought about, beside what the planners wait for.
+/// A cluster's reconcile problems, other than the planners' waits.
 pub(super) struct Problems {
-    /// The spec that is acted upon, and why it is not the newest one.
+    /// The effective spec, and why the latest one was rejected.
     pub(super) in_force: InForce,
-    /// What is wrong with certificates.
+    /// Certificate errors.
     pub(super) certificates: Vec<Error>,
     /// Objects that could not be applied.
     pub(super) applied: Outcome,
-    /// What Kubernetes does to the volumes or pods.
+    /// A volume or pod problem that blocks readiness.
     pub(super) hindrance: Option<Finding>,
 }
 
 impl Problems {
-    /// Whether there is any.
+    /// Whether there are any problems.
     fn are_any(&self) -> bool {
         !self.in_force.problems.is_empty()
             || !self.certificates.is_empty()
@@ -45,20 +45,20 @@ impl Problems {
             || self.hindrance.is_some()
     }
 
-    /// Whether the cluster waits for a person. The arrival of a refused pod causes a pass.
+    /// Whether the cluster awaits manual action. A rejected pod's creation triggers a reconcile.
     pub(super) fn may_rest(&self, is_settled: bool) -> bool {
         let lacks_pod =
             self.hindrance.as_ref().is_some_and(|found| found.reason == POD_NOT_CREATED);
         lacks_pod || is_settled && self.are_any()
     }
 
-    /// Whether the API server refused something, which is to be tried again.
+    /// Whether an API server request failed and must be retried.
     pub(super) fn are_of_api_server(&self) -> bool {
         self.applied.not_grown.is_some()
             || self.certificates.iter().chain(&self.applied.problems).any(Error::is_tried_again)
     }
 
-    /// The status that says what was found and what could not be brought about.
+    /// Builds the status from the observed state and these problems.
     pub(super) fn status(
         &self,
         plan: &Plan,
@@ -69,7 +69,7 @@ impl Problems {
         let certificates = messages(&self.certificates, None);
         let mut after = plan.status(&self.in_force.cluster, before, &certificates, now);
         let generation = cluster.metadata.generation;
-        // A rollout that has failed stays so, whatever `Ready` names first.
+        // A failed rollout stays stalled, whichever reason `Ready` reports.
         let needs_person = is_stalled(&after.conditions)
             || self.certificates.iter().any(Error::is_lost_ca)
             || self.hindrance.as_ref().is_some_and(|found| found.reason != POD_NOT_CREATED);
@@ -80,7 +80,7 @@ impl Problems {
             let message = messages(&self.applied.problems, None).join("; ");
             refused::refuse(&mut after, first.as_str(), &message, generation, now);
         }
-        // What a person can mend at once comes first.
+        // Problems that the user can fix immediately come first.
         if let Some(message) = &self.applied.not_grown {
             refused::refuse(&mut after, "VolumeNotGrown", message, generation, now);
         }
@@ -99,20 +99,20 @@ impl Problems {
     }
 }
 
-/// Errors in words; `last` only where there is no other.
+/// Formats the errors; uses `last` only if there are no others.
 pub(super) fn messages(problems: &[Error], last: Option<&Error>) -> Vec<String> {
     let last = last.filter(|_| problems.is_empty());
     problems.iter().chain(last).map(Error::chain).collect()
 }
 
-/// Says that a pass failed, and why.
+/// Reports a failed reconcile and its cause.
 pub(super) async fn failed(scope: &Scope, cluster: &MqttCluster, error: &Error) {
     let before = cluster.status.clone().unwrap_or_default();
     let mut after = before.clone();
     let generation = cluster.metadata.generation;
     refused::refuse(&mut after, error.as_str(), &error.chain(), generation, scope.now());
     if let Err(error) = write(scope, cluster, &before, &after).await {
-        tracing::debug!(error = error.chain(), "that a pass failed was not written either");
+        tracing::debug!(error = error.chain(), "cannot record the reconcile failure in the status");
     }
 }
 
@@ -126,7 +126,7 @@ pub(super) async fn write(
     write_passing(scope, cluster, before, after, &[]).await
 }
 
-/// As [`write`]. The conditions of the `passing` types are no cause for a warning.
+/// Like [`write`], but the `passing` condition types cause no Warning Events.
 pub(super) async fn write_passing(
     scope: &Scope,
     cluster: &MqttCluster,
@@ -151,14 +151,14 @@ pub(super) async fn write_passing(
             // Each of its certificates has an Event of its own.
             _ if condition.type_ == CERTIFICATES_RENEWED && condition.status == "False" => false,
             Some(was) => {
-                // Of certificates the message names the Secret.
+                // For certificates, the message identifies the Secret.
                 let is_another = condition.type_ == "CertificatesValid"
                     && condition.status == "False"
                     && was.message != condition.message;
                 was.status != condition.status || was.reason != condition.reason || is_another
             }
             None if condition.type_ == QUEUES_FIT => condition.status == "False",
-            // Of a new cluster, only what is missing is worth an Event.
+            // For a new cluster, only `Ready` warrants an Event.
             None => condition.type_ == "Ready",
         };
         if is_news {

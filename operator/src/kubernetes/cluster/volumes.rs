@@ -1,4 +1,4 @@
-//! The claims of the brokers' volumes: whose they are is noted on them, and they grow. IO.
+//! The brokers' PersistentVolumeClaims: ownership records and volume expansion. IO.
 
 use std::cmp::Ordering;
 
@@ -20,21 +20,21 @@ use super::apply::Outcome;
 use super::{cluster_secret, dereference, kept_authority};
 use crate::pass::authority_secret;
 
-/// The claims of volumes of a cluster's name, by ordinal, whosever they are.
+/// The claims that match a cluster's name, by ordinal, regardless of owner.
 pub(super) fn claims(scope: &Scope, key: &ClusterKey) -> Vec<Claim> {
     let find =
         |name: &str| scope.caches.volume_claims.get(&ObjectRef::new(name).within(&key.namespace));
     Claim::all(&ClusterNames::new(&*key.name), find)
 }
 
-/// The claims that stay and hold the data of the cluster with this identity.
+/// The claims that contain data of this cluster ID and are not being deleted.
 pub(super) fn claims_of(scope: &Scope, key: &ClusterKey, cluster_id: &str) -> Vec<Claim> {
     let mut all = claims(scope, key);
     all.retain(|claim| claim.cluster_id.as_deref() == Some(cluster_id) && !claim.is_terminating);
     all
 }
 
-/// Whether the cluster's volumes went with an enrolment CA of the operator.
+/// Whether the cluster's volumes were used with an operator-managed enrolment CA.
 pub(super) fn had_enrolment_ca(
     scope: &Scope,
     key: &ClusterKey,
@@ -43,7 +43,7 @@ pub(super) fn had_enrolment_ca(
     claims_of(scope, key, &cluster.cluster_id).iter().any(|claim| claim.enrolment_ca.is_some())
 }
 
-/// What names an authority on the claims: its root certificate's fingerprint.
+/// The root certificate's fingerprint, which identifies a CA on the claims.
 pub(super) fn fingerprint(root_pem: &[u8]) -> Option<String> {
     Some(CertificateFacts::from_pem(root_pem).ok()?.fingerprint)
 }
@@ -58,7 +58,7 @@ pub(super) fn obstacles(
     known(scope, cluster, brokers).obstacles(&claims(scope, key), &key.namespace)
 }
 
-/// What tells the cluster's own volumes from others.
+/// The facts that distinguish the cluster's own volumes from others.
 pub(super) fn known<'a>(
     scope: &Scope,
     cluster: &'a ValidatedCluster,
@@ -72,7 +72,7 @@ pub(super) fn known<'a>(
     }
 }
 
-/// Notes on the cluster's own volumes whose they are, and asks for more room where one is smaller than the spec says.
+/// Records ownership on the cluster's volumes, and expands any that are smaller than the spec.
 pub(super) async fn bring_up_to_date(
     scope: &Scope,
     key: &ClusterKey,
@@ -106,7 +106,8 @@ pub(super) async fn bring_up_to_date(
     }
 }
 
-/// Names a root on the claims among `owners`, before their Secret gets it. A later cluster takes up no other root.
+/// Records a root on the claims among `owners` before it is written to their Secret. A later
+/// cluster adopts no other root.
 pub(super) async fn announce_root(
     scope: &Scope,
     cluster: &ValidatedCluster,
@@ -134,7 +135,7 @@ async fn annotate(
         .map_err(kubernetes::<PersistentVolumeClaim>("annotate", &key.namespace, &claim.name))
 }
 
-/// A StorageClass may refuse: then it is said how to go back.
+/// Expands a claim. If the StorageClass forbids it, reports how to roll back.
 async fn grow(scope: &Scope, key: &ClusterKey, claim: &Claim, wanted: &str, outcome: &mut Outcome) {
     let change = json!({"spec": {"resources": {"requests": {"storage": wanted}}}});
     match patch(scope, key, claim, &change).await {
@@ -142,8 +143,9 @@ async fn grow(scope: &Scope, key: &ClusterKey, claim: &Claim, wanted: &str, outc
             let (name, has, why) = (&claim.name, &claim.size, &status.message);
             outcome.not_grown.get_or_insert_with(|| {
                 format!(
-                    "{name} can't grow from {has} to {wanted}: set spec.storage.size back to {has}, or have its \
-                     StorageClass allow it; the API server says: {why}"
+                    "cannot expand {name} from {has} to {wanted}: set spec.storage.size back to \
+                     {has}, or enable volume expansion in its StorageClass; the API server \
+                     reports: {why}"
                 )
             });
         }

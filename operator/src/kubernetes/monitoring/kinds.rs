@@ -18,7 +18,7 @@ use crate::kubernetes::cache::Watches;
 #[kube(namespaced, schema = "disabled")]
 pub(super) struct PodMonitorSpec(Value);
 
-/// The same of a PrometheusRule.
+/// The spec of a PrometheusRule, which is compared but never read.
 #[derive(CustomResource, Serialize, Deserialize, Clone, Debug)]
 #[kube(group = "monitoring.coreos.com", version = "v1", kind = "PrometheusRule")]
 #[kube(namespaced, schema = "disabled")]
@@ -36,7 +36,7 @@ impl From<CustomObject> for PrometheusRule {
     }
 }
 
-/// Asks the API server which of the kinds it knows. That takes one call and no right.
+/// Discovers which kinds are installed. Needs one request and no RBAC permission.
 ///
 /// # Errors
 /// The API server gave no usable answer.

@@ -49,7 +49,7 @@ impl Live {
         }
     }
 
-    /// Corrects each object of the cluster with this uid. A refused one holds no other back.
+    /// Reconciles each object of the cluster with this UID. One failure does not block the rest.
     pub(super) async fn correct(
         &self,
         scope: &Scope,

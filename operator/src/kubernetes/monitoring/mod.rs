@@ -1,7 +1,7 @@
-//! Keeps the monitoring objects of all clusters of a scope. IO.
+//! Reconciles the monitoring objects of all clusters in a scope. IO.
 //!
-//! It runs beside the clusters' controller and writes no status. So a missing CRD, a missing right
-//! or a slow webhook can't delay a cluster or make it unready.
+//! It runs independently of the cluster controller and writes no status, so a missing CRD or
+//! permission, or a slow webhook, cannot delay a cluster or make it unready.
 
 mod kinds;
 mod live;
@@ -24,16 +24,16 @@ use crate::metrics::ClusterSample;
 use kinds::Kinds;
 use live::{Corrected, Live};
 
-/// How often the caches are compared with the last pass. That costs no call.
+/// How often the caches are compared with the last reconcile. This needs no request.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-/// How often the API server is asked for the CRDs while one is missing or an object is refused.
+/// The CRD discovery interval while a CRD is missing or an object is rejected.
 const DISCOVER_EVERY: Duration = Duration::from_secs(30);
-/// How often it is asked otherwise, and the longest wait before a refused object is tried again.
+/// The discovery interval otherwise, and the maximum backoff for a rejected object.
 const RARELY: Duration = Duration::from_mins(10);
 /// The label of this controller in metrics.
 const CONTROLLER: &str = "monitoring";
 
-/// Everything that a pass depends on.
+/// All inputs of a reconcile.
 #[derive(PartialEq)]
 struct Inputs {
     cluster: Arc<ValidatedCluster>,
@@ -41,13 +41,13 @@ struct Inputs {
     live: Live,
 }
 
-/// The last pass for a cluster.
+/// The last reconcile of a cluster.
 struct Pass {
     inputs: Inputs,
     /// When it is repeated although nothing has changed.
     again_at: Option<Instant>,
     backoff: Backoff,
-    /// The refusals in words; empty for none.
+    /// The error messages; empty if there are none.
     problem: String,
 }
 
@@ -104,13 +104,13 @@ impl Monitors {
             Ok(installed) if Some(installed) == self.installed() => {}
             Ok(installed) => {
                 let Installed { pod_monitors, rules } = installed;
-                tracing::info!(pod_monitors, rules, "looked for the Prometheus operator's CRDs");
+                tracing::info!(pod_monitors, rules, "checked for the Prometheus operator's CRDs");
                 let watches = Watches::new(client.clone(), self.namespace.clone());
                 self.kinds = Some(Kinds::watch(watches, installed));
             }
             Err(error) => {
                 let error = told(&error);
-                tracing::warn!(error, "could not look for the Prometheus operator's CRDs");
+                tracing::warn!(error, "cannot check for the Prometheus operator's CRDs");
             }
         }
     }
@@ -158,7 +158,7 @@ impl Pass {
         let problem = errors.iter().map(|error| error.chain()).collect::<Vec<_>>().join("; ");
         if let Some(first) = errors.first() {
             scope.metrics.reconcile_errors.with_label_values(&[CONTROLLER, first.as_str()]).inc();
-            tracing::warn!(error = problem, "monitoring objects were not applied");
+            tracing::warn!(error = problem, "cannot apply the monitoring objects");
             if problem != reported {
                 let note = format!("{problem}. Correct this, or set Never in spec.monitoring");
                 events::warning(scope, cluster, None, "MonitoringNotApplied", &note).await;

@@ -1,6 +1,6 @@
-//! The ConfigMaps that a cluster's objects name. IO.
+//! Watches the ConfigMaps that a cluster's objects reference. IO.
 //!
-//! Each has a watch of its own, so they need no label, and the operator reads no other ConfigMap.
+//! Each has its own watch, so they need no label, and the operator reads no other ConfigMap.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 use super::super::cache::watch_config;
 use super::super::error::watch_told;
 
-/// How long a pass waits for new watches. After that a ConfigMap counts as missing until it is read.
+/// How long a reconcile waits for new watches. An unread ConfigMap then counts as missing.
 const FIRST_READ_WITHIN: Duration = Duration::from_secs(5);
 
 /// The watches by the ConfigMaps' names. A watch ends when it is dropped.
@@ -32,7 +32,7 @@ struct Watched {
 }
 
 impl ConfigMaps {
-    /// Watches those that `objects` name, and no others. Each change notifies `wake`.
+    /// Watches exactly the ConfigMaps that `objects` reference. Each change notifies `wake`.
     pub(super) async fn follow(
         &mut self,
         api: Api<ConfigMap>,
@@ -66,7 +66,7 @@ async fn read(
     data: watch::Sender<Option<ConfigMapData>>,
     wake: Arc<Notify>,
 ) {
-    // A character of the selector's own syntax is in no ConfigMap's name.
+    // Valid ConfigMap names contain no selector syntax.
     if name.contains([',', '=', '!', '\\']) {
         return;
     }
@@ -85,7 +85,7 @@ async fn read(
             Ok(Event::Delete(_)) => tell(None),
             Err(error) => {
                 let error = watch_told(&error);
-                tracing::warn!(kind = "ConfigMap", name, error, "a watch broke and is begun again");
+                tracing::warn!(kind = "ConfigMap", name, error, "watch failed; retrying");
             }
         }
     }

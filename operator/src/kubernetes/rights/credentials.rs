@@ -1,4 +1,4 @@
-//! What is known of the credentials of a cluster's users, and whose are to be looked at next.
+//! Tracks the credentials of a cluster's users, and selects those to reconcile next.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -30,21 +30,21 @@ use super::order::issuer_of;
 use crate::pass::credentials::kept;
 use crate::pass::revocation::is_listed;
 
-/// How long the cache may be behind what was written.
+/// How long the cache may lag behind a write.
 const CACHE_LAG: Duration = Duration::from_secs(10);
 
-/// What is known of one user's credentials.
+/// The state of one user's credentials.
 #[derive(Clone, Debug)]
 pub(super) struct Credentials {
-    /// What the brokers need to know.
+    /// The credential that is sent to the brokers.
     pub(super) credential: UserCredential,
-    /// What is wrong; `None` when its Secret holds all.
+    /// `None` if the user's Secret is complete.
     pub(super) problem: Option<Problem>,
     /// Its certificate, where it has one.
     pub(super) certificate: Option<CertificateReport>,
-    /// When they must be looked at again; `None` for not before something changes.
+    /// When to reconcile them again; `None` to wait for a change.
     pub(super) renew_at: Option<Timestamp>,
-    /// What they were made from.
+    /// The inputs that they were issued from.
     pub(super) inputs: Inputs,
     /// The generation of the user that they were last compared with.
     pub(super) generation: Option<i64>,
@@ -52,16 +52,16 @@ pub(super) struct Credentials {
     pub(super) written_at: Timestamp,
 }
 
-/// All that credentials depend on: while it is the same, they are.
+/// The inputs of a user's credentials. Unchanged inputs mean unchanged credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Inputs {
     uid: Option<String>,
-    /// What the user's spec asks for, as one number.
+    /// A hash of the relevant spec fields.
     asked: u64,
     /// The version of the user's own Secret.
     pub(super) own: Option<String>,
     given: Option<String>,
-    /// Whether the cluster offers the issuer that the user names.
+    /// Whether the cluster offers the issuer that the user references.
     is_offered: bool,
     pub(super) uri: Arc<str>,
     root: Arc<str>,
@@ -76,12 +76,12 @@ impl Inputs {
     }
 }
 
-/// A user whose credentials are to be looked at.
+/// A user whose credentials need reconciling.
 #[derive(Debug)]
 pub(super) struct Due {
     pub(super) user: Arc<MqttUser>,
     pub(super) inputs: Inputs,
-    /// What its clients prove themselves with until now.
+    /// The user's current credential.
     pub(super) before: Option<UserCredential>,
     /// The restore that is under way.
     pub(super) handover: Option<Arc<Handover>>,
@@ -90,20 +90,20 @@ pub(super) struct Due {
 }
 
 impl Due {
-    /// Whether the user names a Secret that no watch shows.
+    /// Whether the user references a Secret that is not in the cache.
     pub(super) fn lacks_given_secret(&self) -> bool {
         self.user.given_secret().is_some() && self.inputs.given.is_none()
     }
 }
 
-/// What the credentials of all users of a cluster depend on.
+/// The credential inputs shared by all users of a cluster.
 struct Common {
     cluster: Arc<ValidatedCluster>,
     archive: Option<Arc<str>>,
     root: Arc<str>,
-    /// Where clients with a password connect.
+    /// The URI for clients with a password.
     password_uri: Arc<str>,
-    /// Where those with a certificate do.
+    /// The URI for clients with a certificate.
     x509_uri: Arc<str>,
 }
 
@@ -112,15 +112,15 @@ struct Common {
 pub(super) struct AllCredentials(HashMap<String, Credentials>);
 
 impl AllCredentials {
-    /// What is known of a user as it is now; `None`: it must be looked at first.
+    /// The user's up-to-date credentials; `None` if they must be reconciled first.
     pub(super) fn of(&self, user: &MqttUser) -> Option<&Credentials> {
         let known = self.0.get(name(user)).filter(|known| known.inputs.uid == user.metadata.uid)?;
         let is_same = known.generation == user.metadata.generation;
         (is_same || known.inputs.asked == asked(user)).then_some(known)
     }
 
-    /// Notes of users whom the brokers may know since before the operator started what they keep until they were looked at:
-    /// what their Secret holds.
+    /// Seeds credentials from the Secrets of users that the brokers may have had before the
+    /// operator started. These apply until the users are reconciled.
     pub(super) fn adopt(&mut self, scope: &Scope, users: &[Arc<MqttUser>]) {
         let none: Arc<str> = Arc::from("");
         for user in users {
@@ -153,8 +153,8 @@ impl AllCredentials {
         }
     }
 
-    /// What the policy says of a user's credential. `None` for a user that no broker knows yet: it waits for its
-    /// credentials. Any other keeps what it has until they were looked at.
+    /// The user's credential for the policy. `None` for a new user that awaits its credentials. An
+    /// existing user keeps its credential until it is reconciled.
     pub(super) fn in_policy(&self, user: &MqttUser) -> Option<UserCredential> {
         if let Some(known) = self.of(user) {
             return Some(known.credential.clone());
@@ -163,7 +163,7 @@ impl AllCredentials {
         Some(kept(user, Some(known.credential.clone()), None))
     }
 
-    /// Whose credentials are looked at next; those whose inputs did not change cost nothing.
+    /// Selects the next users to reconcile, skipping those whose inputs are unchanged.
     pub(super) fn next_batch(
         &mut self,
         scope: &Scope,
@@ -201,7 +201,7 @@ impl AllCredentials {
         next_batch(due.collect(), |due| &due.user, is_new)
     }
 
-    /// Makes the users due whose certificate is on the list.
+    /// Marks users with a revoked certificate for reconciliation.
     pub(super) fn expire_revoked(&mut self, list: &List) {
         for known in self.0.values_mut().filter(|known| is_listed(known.certificate.as_ref(), list))
         {
@@ -209,7 +209,7 @@ impl AllCredentials {
         }
     }
 
-    /// Notes what came of a batch. Returns whether the policy depends on it.
+    /// Records the results of a batch. Returns whether they affect the policy.
     pub(super) fn note(&mut self, made: Vec<(String, Credentials)>) -> bool {
         let mut is_news = false;
         for (name, made) in made {
@@ -226,7 +226,7 @@ impl Credentials {
         if self.renew_at.is_some_and(|renew_at| now >= renew_at) {
             return false;
         }
-        // What was just written is not in the cache yet.
+        // A recent write may not be in the cache yet.
         let may_lag = now.duration_since(self.written_at).unsigned_abs() < CACHE_LAG;
         let is_held = has_finalizer(user) || may_lag;
         let is_same = self.inputs == *inputs
@@ -241,7 +241,7 @@ fn name(user: &MqttUser) -> &str {
     user.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// What a user's credentials depend on in its spec: whoever is suspended keeps them.
+/// Hashes the spec fields that credentials depend on. Suspension is not one of them.
 fn asked(user: &MqttUser) -> u64 {
     let mut hasher = DefaultHasher::new();
     format!("{:?}", user.spec.authentication).hash(&mut hasher);
@@ -250,7 +250,7 @@ fn asked(user: &MqttUser) -> u64 {
     hasher.finish()
 }
 
-/// Where the Secret of a user is.
+/// A reference to the user's Secret.
 pub(crate) fn own_secret(user: &MqttUser) -> ObjectRef<Secret> {
     ObjectRef::new(&user.secret_name()).within(&user.namespace().unwrap_or_default())
 }

@@ -1,8 +1,8 @@
-//! The ConfigMaps with a cluster's CRL. IO.
+//! Publishes a cluster's CRL in ConfigMaps. IO.
 //!
-//! A ConfigMap holds 1 MiB, which is about 14,000 entries. A longer text is cut into parts with the
-//! keys `crl.pem.000`, `crl.pem.001` and so on. No part is called `crl.pem`, so nobody takes one for
-//! the whole.
+//! A ConfigMap holds 1 MiB, about 14,000 entries. A longer CRL is split under the keys
+//! `crl.pem.000`, `crl.pem.001` and so on. No part is called `crl.pem`, so a part cannot be
+//! mistaken for the whole.
 
 use std::sync::Arc;
 
@@ -50,10 +50,10 @@ pub(crate) fn published_crl(scope: &Scope, cluster: &MqttCluster) -> Vec<Arc<Con
     parts.collect()
 }
 
-/// Signs the CRL where that is due, and writes the parts that differ.
+/// Signs the CRL if due, and writes the changed parts.
 ///
 /// # Errors
-/// What went wrong, in words.
+/// A description of the failure.
 pub(super) async fn publish(
     scope: &Scope,
     cluster: &MqttCluster,
@@ -74,7 +74,7 @@ pub(super) async fn withdraw(scope: &Scope, cluster: &MqttCluster) -> Result<(),
     replace(scope, cluster, &read(scope, cluster).await?, "").await
 }
 
-/// Asks the API server, because a stale cache would make the CRL's number fall.
+/// Reads from the API server, because a stale cache could decrease the CRL number.
 async fn read(scope: &Scope, cluster: &MqttCluster) -> Result<Vec<ConfigMap>, Error> {
     let (namespace, mut parts) = (cluster.namespace().unwrap_or_default(), Vec::new());
     let api = scope.api::<ConfigMap>(&namespace);
@@ -110,7 +110,7 @@ async fn replace(
         };
         apply(scope, &built, live.get(part)).await?;
     }
-    // From the end, so that the next reading finds what an interruption leaves.
+    // Delete from the end, so that an interruption leaves no gap.
     for surplus in live.iter().skip(count).rev() {
         delete(scope, surplus).await?;
     }

@@ -1,4 +1,4 @@
-//! Brings the compiled policy to the brokers, and learns how far they are. IO.
+//! Pushes the compiled policy to the brokers, and tracks its enforcement. IO.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use super::worker::Worker;
 use crate::broker_admin::BrokerEndpoint;
 use crate::policy_sync::{Pushed, now, recall_access, survey, wait_until_enforced};
 
-/// How long the brokers get for enforcing a change before it is said that they don't yet.
+/// How long to wait for enforcement before reporting a change as pending.
 const ENFORCE_WITHIN: Duration = Duration::from_secs(2);
 
-/// How far the brokers are.
+/// The enforcement state of the policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reached {
-    /// Every serving broker enforces what is wanted.
+    /// Every serving broker enforces the desired policy.
     Enforced,
-    /// It is on its way.
+    /// Enforcement is pending.
     OnItsWay,
-    /// It is not: the push failed.
+    /// The push failed.
     NotPushed,
-    /// Something changed meanwhile and is to be looked at first.
+    /// A newer change must be handled first.
     Interrupted,
 }
 
@@ -72,7 +72,7 @@ impl Worker {
         let deadline = Instant::now() + ENFORCE_WITHIN;
         let after = tokio::select! {
             after = wait_until_enforced(admin, &endpoints, revision, deadline, may_have_clients) => after,
-            // The next change may take a right away, so it must not wait for this one.
+            // The next change may revoke a permission, so it must not wait for this one.
             () = self.wake.notified() => return self.interrupt(),
         };
         match self.observe(&after) {
@@ -81,7 +81,7 @@ impl Worker {
         }
     }
 
-    /// Asks for another pass at once.
+    /// Requests an immediate reconcile.
     fn interrupt(&self) -> Reached {
         self.wake.notify_one();
         Reached::Interrupted
@@ -120,13 +120,13 @@ impl Worker {
             name = self.key.name,
             reason = failure.reason,
             error = failure.detail,
-            "the policy was not pushed"
+            "cannot push the policy"
         );
     }
 }
 
-/// Whether clients may be connected to a broker although the operator gets no answer from it: its
-/// pod is ready. Kubernetes says that it isn't soon after the broker or its node is gone.
+/// Whether a broker's pod is ready, so that it may have clients even if the operator cannot reach
+/// it. Kubernetes marks the pod unready soon after the broker or its node fails.
 fn is_ready(scope: &Scope, prepared: &Prepared, name: &str) -> bool {
     let at = ObjectRef::<Pod>::new(name).within(&prepared.cluster.namespace);
     let pod = scope.caches.pods.get(&at);
@@ -139,7 +139,7 @@ pub(super) fn any_ready(scope: &Scope, prepared: &Prepared) -> Option<BrokerEndp
     endpoints(scope, prepared).into_iter().find(|broker| is_ready(scope, prepared, &broker.name))
 }
 
-/// Where the brokers of a cluster are.
+/// The admin API endpoints of a cluster's brokers.
 fn endpoints(scope: &Scope, prepared: &Prepared) -> Vec<BrokerEndpoint> {
     (0..REPLICAS_MAX).filter_map(|ordinal| endpoint(scope, &prepared.cluster, ordinal)).collect()
 }

@@ -1,4 +1,4 @@
-//! Events about users and rules: few about single objects, sums about the cluster. IO.
+//! Rate-limited Events for users and ACLs, with summaries on the cluster. IO.
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -12,10 +12,10 @@ use super::super::scope::Scope;
 /// How many Events are written at the same time.
 const WRITES_AT_ONCE: usize = 8;
 
-/// What is to be said of an object.
+/// A pending Event for an object.
 pub(super) type ObjectNews = (ObjectReference, News);
 
-/// How many Events the users and rules of one cluster may still cause.
+/// The remaining Event budget for one cluster's users and ACLs.
 #[derive(Debug)]
 pub(super) struct Events {
     budget: EventBudget,
@@ -29,7 +29,7 @@ impl Default for Events {
 }
 
 impl Events {
-    /// Says the news of a pass. Where there is no cluster, nobody hears the sums.
+    /// Publishes a reconcile's Events. Summaries are dropped if the cluster does not exist.
     pub(super) async fn say(
         &mut self,
         scope: &Scope,

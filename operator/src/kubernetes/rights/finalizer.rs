@@ -1,4 +1,4 @@
-//! The finalizer of a user: it goes when no broker knows the user any more. IO.
+//! The MqttUser finalizer, which is removed once no broker has the user. IO.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::super::scope::Scope;
 pub(in crate::kubernetes) const FINALIZER: &str = "mqtt.dunlin.io/revoke";
 /// How many users are patched at the same time.
 const WRITES_AT_ONCE: usize = 32;
-/// How many users lose it before it is looked again what else is to be said.
+/// The number of finalizers removed before checking for other work.
 pub(super) const BATCH: usize = 500;
 
-/// Gives a user the finalizer, before any broker knows it. Returns whether it has it.
+/// Adds the finalizer before the user reaches any broker. Returns whether it is present.
 pub(super) async fn add(scope: &Scope, user: &MqttUser) -> bool {
     if has_finalizer(user) {
         return true;
@@ -35,7 +35,7 @@ pub(super) fn leaving(users: &[Arc<MqttUser>]) -> Vec<Arc<MqttUser>> {
     users.iter().filter(is_leaving).cloned().collect()
 }
 
-/// Takes the finalizer off users.
+/// Removes the finalizer from users.
 pub(super) async fn remove(scope: &Scope, leaving: Vec<Arc<MqttUser>>) {
     futures::stream::iter(leaving)
         .for_each_concurrent(WRITES_AT_ONCE, |user| async move {
@@ -55,7 +55,7 @@ async fn patch(scope: &Scope, user: &MqttUser, finalizers: &[String]) -> bool {
     match try_patch(scope, user, finalizers).await {
         Ok(is_done) => is_done,
         Err(error) => {
-            tracing::warn!(error = error.chain(), "a finalizer was not written");
+            tracing::warn!(error = error.chain(), "cannot update a finalizer");
             false
         }
     }
@@ -63,7 +63,7 @@ async fn patch(scope: &Scope, user: &MqttUser, finalizers: &[String]) -> bool {
 
 async fn try_patch(scope: &Scope, user: &MqttUser, finalizers: &[String]) -> Result<bool, Error> {
     let (name, namespace) = (user.name_any(), user.namespace().unwrap_or_default());
-    // With the version that was seen: a list that somebody else changed meanwhile is not undone.
+    // The observed resourceVersion prevents overwriting a concurrent change.
     let patch = serde_json::json!({"metadata": {
         "finalizers": finalizers,
         "resourceVersion": user.resource_version(),

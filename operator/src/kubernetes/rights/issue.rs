@@ -1,4 +1,4 @@
-//! The Secret of each user: made, kept, renewed. IO.
+//! Creates and renews each user's credentials Secret. IO.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,15 +34,15 @@ use crate::pass::credentials::{
     IssueRequest, Issued, LOOK_AGAIN, existing, given_entry, kept, missing,
 };
 
-/// How many users are worked on at the same time.
+/// The number of users processed concurrently.
 const USERS_AT_ONCE: usize = 32;
 /// How soon a Secret that could not be written is tried again.
 const RETRY: Duration = Duration::from_secs(5);
-/// How soon a Secret that a user names is looked for again, at least and for each user that waits. No
-/// watch shows one that is created without its label.
+/// The poll interval for a missing referenced Secret: a minimum, and a share per waiting user. The
+/// watch does not see a Secret that is created without the label.
 const SEARCH_AFTER: Duration = Duration::from_secs(3);
 const SEARCH_AFTER_PER_USER: Duration = Duration::from_millis(200);
-/// A version that no object has: to write it says that there must be no object yet.
+/// Sentinel `resourceVersion`: the write fails if the object exists.
 const NO_VERSION: &str = "1";
 
 /// Brings the finalizers and Secrets of a batch of users up to date.
@@ -112,10 +112,10 @@ async fn issue(scope: &Scope, prepared: &Prepared, due: &Due) -> Credentials {
         .unwrap_or_else(|Unseen| failed(scope, due, "its Secret can't be written".to_owned(), None))
 }
 
-/// What is known of a user's own Secret.
+/// The observed state of a user's own Secret.
 #[derive(Clone, Copy)]
 enum Own<'a> {
-    /// It is there.
+    /// The Secret exists.
     Live(&'a Secret),
     /// The cache shows none.
     NotShown,
@@ -123,7 +123,7 @@ enum Own<'a> {
     NotThere,
 }
 
-/// There is a Secret that the cache does not show: another password than the one in it would be harm.
+/// The Secret exists but is not cached yet. Its password must not be replaced.
 struct Unseen;
 
 async fn issue_from(
@@ -134,7 +134,7 @@ async fn issue_from(
 ) -> Result<Credentials, Unseen> {
     let live = if let Own::Live(live) = own { Some(live) } else { None };
     let user = &*due.user;
-    // Whoever may create a Secret of this name must not choose the user's password by it.
+    // Permission to create a Secret of this name must not allow choosing the user's password.
     if let Some(live) = live
         && let Err(error) = ensure_controlled_by(live, user.metadata.uid.as_deref().unwrap_or(""))
     {
@@ -217,8 +217,8 @@ fn retry_at(scope: &Scope) -> Option<Timestamp> {
     scope.now().checked_add(RETRY).ok()
 }
 
-/// Creates a Secret, by server-side apply as all that follows, in one request. Returns its version; `None`: there is one of
-/// this name, whosever it is.
+/// Creates a Secret in one request, by server-side apply like later updates. Returns its version,
+/// or `None` if the name exists, regardless of owner.
 async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> {
     let (namespace, name) = (built.namespace().unwrap_or_default(), built.name_any());
     let mut body = serde_json::to_value(built).unwrap_or_default();
@@ -237,7 +237,7 @@ async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> 
     }
 }
 
-/// The password or the signing request in the Secret that the user names; `None` when it names none.
+/// The password or CSR in the Secret that the user references, if any.
 async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
     let Some(reference) = user.given_secret() else { return Ok(None) };
     let namespace = user.namespace().unwrap_or_default();
@@ -245,8 +245,8 @@ async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Proble
     let Some(secret) = scope.caches.given_secrets.get(&at) else {
         let found = scope.api::<Secret>(&namespace).get_metadata_opt(&reference.name).await;
         let what = match found {
-            Ok(Some(_)) => "lacks a label, without which it is not read: add",
-            Ok(None) | Err(_) => "is not there: create it with the label",
+            Ok(Some(_)) => "lacks a label that the operator requires: add",
+            Ok(None) | Err(_) => "does not exist: create it with the label",
         };
         return Err(missing(format!("the Secret {} {what} {WATCH_LABEL}=true", reference.name)));
     };

@@ -1,7 +1,7 @@
-//! The Secrets with the copy of a cluster's revocations. IO.
+//! Stores a copy of a cluster's revocations in Secrets. IO.
 //!
-//! They have no owner, so they outlive the MqttCluster. They are Secrets because whoever writes them
-//! can revoke. Each part can be read alone, so an interrupted write damages none.
+//! They have no owner, so they outlive the MqttCluster. Secrets are used because write access
+//! allows revoking. Each part is self-contained, so an interrupted write damages none.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use super::super::scope::Scope;
 use crate::backup::archive::{pack, unpack};
 
 const ENTRY: &str = "revoked.json.gz";
-/// So many entries fit into a Secret, also with the longest serial numbers.
+/// The number of entries that fit in a Secret, even with the longest serial numbers.
 const PART_ENTRIES: usize = 8_000;
 
-/// Where a cluster's copy is.
+/// The location of a cluster's revocation copy.
 pub(super) struct Place {
     cluster: Arc<ValidatedCluster>,
     /// The cluster of this namespace whose archive is restored under another name.
@@ -56,7 +56,7 @@ impl Place {
         (0..).map_while(|part| scope.caches.own_secrets.get(&self.at(cluster, part))).collect()
     }
 
-    /// A text that changes with the copy, and with a cluster that is made again.
+    /// A version string that changes with the copy, and when the cluster is recreated.
     pub(super) fn version(&self, scope: &Scope) -> String {
         let versions = self.clusters().flat_map(|cluster| {
             (0..).map_while(move |part| scope.caches.own_secrets.version(&self.at(cluster, part)))

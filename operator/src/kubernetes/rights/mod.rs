@@ -1,9 +1,8 @@
-//! Users and rules, worked on as one set for each cluster: credentials, policy, enforcement,
+//! Reconciles each cluster's users and ACLs as a set: credentials, policy, enforcement and
 //! statuses. IO.
 //!
-//! A worker for each cluster that a user or a rule names; it compiles once for all changes that
-//! came together, pushes what differs, waits for the brokers, and then writes the statuses that
-//! differ.
+//! Each referenced cluster has one worker. It compiles once per batch of changes, pushes the
+//! differences, waits for the brokers, and then writes the changed statuses.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -39,7 +38,7 @@ pub(super) use revocations::certificates;
 use worker::Worker;
 pub(super) use worker::objects;
 
-/// What others tell the workers and learn from them.
+/// State shared between the access control workers and the other controllers.
 #[derive(Default)]
 pub(crate) struct Rights {
     dirty: DirtySet,
@@ -51,13 +50,13 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
-    /// No worker yet; `clusters` hears of what a cluster's own status should say.
+    /// Starts without workers. A cluster is marked in `clusters` when its status needs updating.
     #[must_use]
     pub(crate) fn new(clusters: DirtySet) -> Self {
         Self { clusters, ..Self::default() }
     }
 
-    /// Something happened to a user, a rule, a Secret or a cluster.
+    /// Signals a change to a user, an ACL, a Secret or the cluster.
     pub(crate) fn wake(&self, key: &ClusterKey) {
         self.known.lock().insert(key.clone());
         self.dirty.mark(key.clone());
@@ -69,14 +68,14 @@ impl Rights {
         known.iter().cloned().collect()
     }
 
-    /// Anything may have happened.
+    /// Wakes all workers.
     pub(super) fn wake_known(&self) {
         for key in self.known() {
             self.wake(&key);
         }
     }
 
-    /// A cluster is prepared; only a change of it matters.
+    /// Wakes the worker if the prepared cluster has changed.
     pub(super) fn wake_if_new(&self, key: &ClusterKey, cluster: &Arc<ValidatedCluster>) {
         let mut prepared = self.prepared.lock();
         if prepared.get(key).is_some_and(|before| before == cluster) {
@@ -86,13 +85,13 @@ impl Rights {
         self.wake(key);
     }
 
-    /// What is known of a cluster's policy.
+    /// The state of a cluster's policy.
     pub(super) fn policy_state(&self, key: &ClusterKey) -> PolicyState {
         let policies = self.policies.lock();
         policies.get(key).cloned().unwrap_or_default()
     }
 
-    /// Notes what is known of a cluster's policy.
+    /// Records the state of a cluster's policy.
     fn set_policy_state(&self, key: &ClusterKey, state: PolicyState) {
         let mut policies = self.policies.lock();
         if policies.insert(key.clone(), state.clone()) != Some(state) {
@@ -114,7 +113,7 @@ impl Rights {
         }
     }
 
-    /// The cluster's own status should be looked at again.
+    /// Triggers a reconcile of the cluster's status.
     fn tell_cluster(&self, key: &ClusterKey) {
         self.clusters.mark(key.clone());
     }
@@ -127,12 +126,12 @@ impl Rights {
     }
 }
 
-/// How many workers do the same at a time.
+/// Concurrency limits across workers.
 #[derive(Clone)]
 struct Permits {
-    /// Compile a policy or send it.
+    /// For compiling or pushing a policy.
     passes: Arc<Semaphore>,
-    /// Write to the API server: apart, so that no policy waits for that.
+    /// For API server writes; separate, so that they never delay a policy.
     writes: Arc<Semaphore>,
 }
 
@@ -158,11 +157,11 @@ pub(super) async fn run(scope: Arc<Scope>) {
                 let id = match ended {
                     Ok((id, ())) => id,
                     Err(error) => {
-                        tracing::error!(error = %error, "a worker of users and rules failed");
+                        tracing::error!(error = %error, "an access control worker failed");
                         error.id()
                     }
                 };
-                // One that was woken while it ended is started again.
+                // Restart any worker that was woken while it was exiting.
                 let ended: Vec<ClusterKey> = running
                     .iter()
                     .filter(|(_, (_, running))| *running == id)

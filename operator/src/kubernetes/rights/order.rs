@@ -27,12 +27,12 @@ use crate::pass::credentials::{IssueRequest, Issued, unchanged};
 /// The annotation of a request with [`Order::identity`].
 const ORDER_ANNOTATION: &str = "mqtt.dunlin.io/order";
 
-/// The issuer that a user names.
+/// The issuer that a user references.
 pub(super) fn issuer_of(user: &MqttUser) -> Option<&IssuerRef> {
     user.spec.authentication.x509.as_ref()?.issuer_ref.as_ref()
 }
 
-/// One user's dealings with its issuer.
+/// The certificate request flow for one user.
 pub(super) struct Ordering<'a> {
     pub(super) scope: &'a Scope,
     pub(super) cluster: &'a ValidatedCluster,
@@ -123,7 +123,7 @@ fn key_of(cluster: &ValidatedCluster) -> ClusterKey {
     ClusterKey { namespace: cluster.namespace.clone(), name: cluster.name.clone() }
 }
 
-/// Wakes the cluster's worker at the first of these times, if that comes before its next pass.
+/// Wakes the cluster's worker at the earliest of these times, if before its next reconcile.
 pub(super) fn wake_at(
     scope: &Scope,
     cluster: &ValidatedCluster,

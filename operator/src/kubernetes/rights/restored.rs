@@ -1,4 +1,4 @@
-//! The users of a restored cluster, until their MqttUsers have claimed them. IO.
+//! Tracks a restored cluster's users until their MqttUsers have claimed their credentials. IO.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! A worker's part in revocation: it follows the list, keeps a copy, publishes the CRL, and lists the
-//! certificates of deleted users. IO, all of it beside the passes.
+//! The worker's revocation tasks: syncs and saves the revocation list, publishes the CRL, and
+//! revokes the certificates of deleted users. IO, all in the background.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ use crate::pass::revocation::{
     put_on_list, unlisted_key,
 };
 
-/// What a worker knows of revoked certificates.
+/// A worker's revocation state.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
     known: revocation::Revocations,
@@ -73,7 +73,7 @@ impl Revocations {
     }
 }
 
-/// The content of a user's Secret. Only one that the user controls is believed.
+/// The data of a user's Secret, which is trusted only if the user is its controller.
 fn secret(scope: &Scope, user: &MqttUser) -> Option<SecretData> {
     let uid = user.metadata.uid.as_deref().unwrap_or_default();
     let secret = scope.caches.own_secrets.get(&own_secret(user))?;
@@ -85,8 +85,8 @@ pub(crate) fn certificates(scope: &Scope, user: &MqttUser, reason: Reason) -> Ve
     certificates_of(user, secret(scope, user).as_ref(), reason)
 }
 
-/// Finds all that is revoked right before keys are signed. The worker's own list may be seconds old,
-/// unread, or from an archive.
+/// Fetches all revocations just before keys are signed. The worker's own list may be stale, unread,
+/// or from an archive.
 pub(super) struct KeyCheck {
     list: Arc<List>,
     keeper: Keeper,
@@ -95,7 +95,7 @@ pub(super) struct KeyCheck {
 }
 
 impl KeyCheck {
-    /// Without an answer of the brokers, the worker's list and the copy decide.
+    /// Falls back to the worker's list and the saved copy if the brokers do not respond.
     pub(super) async fn list(self, scope: &Scope, admin: &dyn BrokerAdmin) -> Arc<List> {
         let fresh = match &self.broker {
             Some(broker) => caught_up(&self.list, admin, broker).await.ok().flatten(),
@@ -106,7 +106,7 @@ impl KeyCheck {
     }
 }
 
-/// Whether a user's next certificate may have a key that is not new.
+/// Whether a user's next certificate may reuse an existing key.
 fn keeps_key(user: &MqttUser) -> bool {
     issuer_of(user).is_some()
         || user.spec.authentication.x509.is_some() && user.given_secret().is_some()
@@ -132,7 +132,7 @@ impl Worker {
         })
     }
 
-    /// Begins to bring the copy and the brokers' list together, where that is due.
+    /// Starts merging the saved copy and the brokers' list, if due.
     pub(super) fn keep_revocations(&mut self, prepared: &Prepared) {
         let Some((broker, mark)) = source(&self.scope, prepared, &self.driver) else { return };
         let Revocations { known, keeping, .. } = &mut self.revocations;
@@ -149,13 +149,16 @@ impl Worker {
             let merged = round.merge(place.read(&scope));
             let stored = place.write(&scope, &merged).await;
             if let Err(error) = &stored {
-                tracing::warn!(error = error.chain(), "the revocations are not kept for a restore");
+                tracing::warn!(
+                    error = error.chain(),
+                    "cannot save the revocations for a later restore"
+                );
             }
             round.finish(merged, stored.is_ok(), &*admin, &broker).await
         });
     }
 
-    /// Begins to read the list and to publish the CRL, where that is due.
+    /// Starts reading the revocation list and publishing the CRL, if due.
     pub(super) fn tend_revocations(
         &mut self,
         cluster: &Arc<MqttCluster>,
@@ -198,7 +201,7 @@ impl Worker {
         }
     }
 
-    /// What lists the certificates of deleted users; `None` where the brokers keep no list.
+    /// The revoker for deleted users; `None` if the brokers have no revocation list.
     pub(super) fn revoker(&self, prepared: &Prepared) -> Option<Revoker> {
         let broker = source(&self.scope, prepared, &self.driver).map(|source| source.0);
         self.driver.can_revoke().then(|| Revoker { admin: Arc::clone(&prepared.admin), broker })
@@ -209,8 +212,8 @@ async fn publish(scope: Arc<Scope>, cluster: Arc<MqttCluster>, input: CrlInput) 
     let (now, mut schedule) = (scope.now(), CrlSchedule::default());
     let published = crl::publish(&scope, &cluster, input.clone(), now).await;
     if let Err(problem) = &published {
-        tracing::warn!(problem, "the CRL was not published");
-        let note = format!("the CRL was not published: {problem}");
+        tracing::warn!(problem, "cannot publish the CRL");
+        let note = format!("cannot publish the CRL: {problem}");
         events::warning(&scope, &*cluster, None, "CrlNotPublished", &note).await;
     }
     schedule.note(input, published.as_ref().ok(), now);
@@ -219,12 +222,12 @@ async fn publish(scope: Arc<Scope>, cluster: Arc<MqttCluster>, input: CrlInput) 
 
 async fn withdraw(scope: Arc<Scope>, cluster: Arc<MqttCluster>) -> CrlSchedule {
     if let Err(error) = crl::withdraw(&scope, &cluster).await {
-        tracing::warn!(error = error.chain(), "the CRL was not deleted");
+        tracing::warn!(error = error.chain(), "cannot delete the CRL");
     }
     CrlSchedule::default()
 }
 
-/// Lists the certificates of deleted users.
+/// Revokes the certificates of deleted users.
 pub(super) struct Revoker {
     admin: Arc<dyn BrokerAdmin>,
     /// `None` without a leader.
@@ -232,8 +235,8 @@ pub(super) struct Revoker {
 }
 
 impl Revoker {
-    /// Returns whether that is done. Otherwise the users with certificates are taken out of `leaving`,
-    /// because their Secrets would go with them.
+    /// Returns whether it succeeded. On failure, users with certificates are removed from
+    /// `leaving`, because deleting them would also delete their Secrets.
     pub(super) async fn revoke(&self, scope: &Scope, leaving: &mut Vec<Arc<MqttUser>>) -> bool {
         let of = |user: &Arc<MqttUser>| certificates(scope, user, Reason::CessationOfOperation);
         let all: Vec<Revocation> = leaving.iter().flat_map(of).collect();
@@ -244,7 +247,7 @@ impl Revoker {
                 if let Err(error) = &revoked {
                     tracing::warn!(
                         error = error.chain(),
-                        "deleted users wait for their revocation"
+                        "cannot revoke the certificates of deleted users yet"
                     );
                 }
                 revoked.is_ok()

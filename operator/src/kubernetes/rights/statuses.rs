@@ -1,4 +1,4 @@
-//! Writes the statuses of users and rules that differ. IO.
+//! Writes the changed statuses of users, ACLs and declared objects. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,12 +29,12 @@ use super::events::{Events, ObjectNews};
 
 /// How many statuses are written at the same time.
 const WRITES_AT_ONCE: usize = 32;
-/// How many are written before it is looked again what is to be said: an edit does not wait for ten thousand users.
+/// Statuses per batch, so that an edit does not wait behind ten thousand users.
 const BATCH: usize = 500;
-/// The pause after an integration's status was refused. The end of each batch wakes the worker.
+/// The retry delay after a failed integration status write. Each batch wakes the worker.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// The users and rules that name one cluster.
+/// The users, ACLs and declared objects that reference one cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Objects {
     pub(crate) users: Vec<Arc<MqttUser>>,
@@ -51,7 +51,7 @@ impl Objects {
     }
 }
 
-/// Writes statuses and says what changed.
+/// Writes statuses and emits Events for the changes.
 #[derive(Debug, Default)]
 pub(super) struct Statuses {
     users: Written<MqttUserStatus>,
@@ -64,8 +64,8 @@ pub(super) struct Statuses {
     events: Events,
 }
 
-/// The statuses that were written but that the cache does not show yet, by the object's uid, with
-/// the version of the object that it showed. Nothing is written or said twice for that.
+/// Written statuses that are not cached yet, by object UID, with the cached resource version.
+/// Prevents duplicate writes and Events.
 #[derive(Debug)]
 struct Written<S>(HashMap<String, (Option<String>, S)>);
 
@@ -76,14 +76,14 @@ impl<S> Default for Written<S> {
 }
 
 impl<S> Written<S> {
-    /// The status of an object until now.
+    /// The object's latest known status.
     fn before<'a>(&'a self, metadata: &ObjectMeta, shown: Option<&'a S>) -> Option<&'a S> {
         let written = metadata.uid.as_ref().and_then(|uid| self.0.get(uid));
         let is_ahead = |(version, _): &&(_, S)| *version == metadata.resource_version;
         written.filter(is_ahead).map(|(_, status)| status).or(shown)
     }
 
-    /// Forgets those that the cache shows, and objects that are gone.
+    /// Drops the entries that are now cached, and those of deleted objects.
     fn retain(&mut self, objects: &[impl Subject]) {
         if self.0.is_empty() {
             return;
@@ -96,7 +96,7 @@ impl<S> Written<S> {
     }
 }
 
-/// Gives an integration's status from its status until now; `None` if that stays.
+/// Computes an integration's next status from its current one; `None` if unchanged.
 type NextStatus<'a> = &'a dyn Fn(&Object, Option<&Status>) -> Option<Status>;
 
 impl Statuses {
@@ -123,7 +123,7 @@ impl Statuses {
         })
     }
 
-    /// What says of all users and rules that nothing can be done with them, and why.
+    /// The status changes that mark all objects as not reconcilable, with the reason.
     pub(super) fn refusals(
         &mut self,
         objects: &Objects,
@@ -174,7 +174,7 @@ impl Statuses {
         Changes { acls: acls.collect(), users: first(users), declared: declared.collect() }
     }
 
-    /// Writes statuses, and says what changed. Returns how many were written.
+    /// Writes statuses and emits Events. Returns the number written.
     pub(super) async fn write(
         &mut self,
         scope: &Scope,
@@ -182,7 +182,7 @@ impl Statuses {
         mut changes: Changes,
     ) -> usize {
         let mut written = vec![write_all(scope, changes.acls, &mut self.acls).await];
-        // Targets get their statuses before the objects that name them.
+        // Targets get their statuses before the objects that reference them.
         for kind in DECLARED.iter() {
             let of_kind: Vec<_> =
                 changes.declared.extract_if(.., |it| it.object.kind() == kind.name()).collect();
@@ -219,7 +219,8 @@ impl Changes {
     }
 }
 
-/// Those that are written now: first of objects that were told something before, as people look at what they edit.
+/// Selects a batch. Objects that already have a status come first, because users are waiting to see
+/// their edits.
 fn first<K, S>(changes: impl Iterator<Item = Change<K, S>>) -> Vec<Change<K, S>> {
     let (mut new, mut others) = (Vec::new(), Vec::new());
     for change in changes {
@@ -239,7 +240,7 @@ struct Change<K, S> {
     object: K,
     after: S,
     news: Option<operator_core::news::News>,
-    /// Whether the object had none.
+    /// Whether the object had no status.
     is_first: bool,
 }
 
@@ -254,7 +255,7 @@ where
     }
 }
 
-/// The write of a status. It gives a reference to the object, for an Event.
+/// A status write. It returns an object reference for the Event.
 type Write<'a> = BoxFuture<'a, Result<ObjectReference, Error>>;
 
 /// An object whose status is written.
@@ -280,11 +281,11 @@ impl Subject for Object {
 
     fn write<'a>(&'a self, scope: &'a Scope, status: &'a (impl Serialize + Sync)) -> Write<'a> {
         let typed = each_declared!(K => self.downcast::<K>().map(|it| it.write(scope, status)));
-        typed.into_iter().flatten().next().expect("the caches hold only kinds of the table")
+        typed.into_iter().flatten().next().expect("the caches contain only declared kinds")
     }
 }
 
-/// Writes statuses. Returns how many were written, and what is to be said of them.
+/// Writes statuses. Returns the number written, and their Events.
 async fn write_all<K, S>(
     scope: &Scope,
     changes: Vec<Change<K, S>>,
@@ -298,7 +299,7 @@ where
         match change.object.write(scope, &change.after).await {
             Ok(reference) => Some((change, reference)),
             Err(error) => {
-                tracing::warn!(error = error.chain(), "a status was not written");
+                tracing::warn!(error = error.chain(), "cannot write a status");
                 None
             }
         }

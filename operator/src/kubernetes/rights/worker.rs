@@ -1,4 +1,4 @@
-//! The worker of one cluster's users and rules. IO.
+//! The worker that reconciles one cluster's users and ACLs. IO.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -34,18 +34,18 @@ use crate::policy_sync::{PolicySync, now};
 
 /// How long changes are collected before they are compiled together.
 const DEBOUNCE: Duration = Duration::from_millis(30);
-/// How long at most, where looking at all objects takes long.
+/// The maximum debounce delay, when scanning all objects is slow.
 const DEBOUNCE_MAX: Duration = Duration::from_millis(500);
-/// How many times as long as a look at all objects took nothing more is looked at, so that a stream of changes leaves the
-/// machine to others.
+/// The delay after a scan of all objects, as a multiple of its duration. Limits CPU use under
+/// continuous changes.
 const PAUSE_PER_EFFORT: u32 = 3;
-/// How soon the brokers are asked again while a policy is on its way to them.
+/// The broker poll interval while enforcement is pending.
 const RETRY: Duration = Duration::from_secs(1);
-/// How soon at most it is looked again whether the cluster's own controller has got ready.
+/// The maximum backoff while waiting for the cluster controller to prepare the cluster.
 const UNPREPARED_RETRY: Duration = Duration::from_secs(30);
-/// How often the brokers are asked whether they still enforce the policy.
+/// The interval for checking that the brokers still enforce the policy.
 pub(super) const CHECK_EVERY: Duration = Duration::from_secs(15);
-/// How often they are asked while the cluster has integrations, whose targets come and go.
+/// The poll interval if the cluster has integrations, whose targets' health changes.
 const INTEGRATIONS_EVERY: Duration = Duration::from_secs(3);
 /// The delays between failed pushes. Any change is tried at once.
 const PUSH_RETRIES: RetrySchedule = RetrySchedule {
@@ -55,10 +55,10 @@ const PUSH_RETRIES: RetrySchedule = RetrySchedule {
     jitter: 0.25,
 };
 
-/// The worker of one cluster's users and rules.
+/// Reconciles one cluster's users and ACLs.
 ///
-/// A pass compiles what is known, brings it to the brokers and waits for nothing else. What costs writes to the API server
-/// (Secrets, finalizers, statuses) goes on beside the passes, batch by batch; each batch that ends wakes the worker.
+/// A reconcile only compiles the policy and pushes it to the brokers. API server writes (Secrets,
+/// finalizers, statuses) run in background batches, and each completed batch wakes the worker.
 pub(super) struct Worker {
     pub(super) scope: Arc<Scope>,
     pub(super) key: ClusterKey,
@@ -78,21 +78,21 @@ pub(super) struct Worker {
     /// `None` while they are being written.
     statuses: Option<Statuses>,
     reporting: Beside<Statuses>,
-    /// How long looking at all objects took in the last pass.
+    /// How long the last reconcile took to scan all objects.
     effort: Duration,
 }
 
-/// What a pass came to.
+/// The result of a reconcile.
 enum Outcome {
-    /// The next pass is due after this time, unless something changes.
+    /// Requeue after this delay, or sooner on a change.
     Again(Duration),
-    /// The cluster is missing or not prepared. The pause grows with each such pass in a row.
+    /// The cluster is missing or not prepared. Requeue with backoff.
     Unprepared,
-    /// There is no cluster and nothing that names it.
+    /// The cluster does not exist, and no object references it.
     Over,
 }
 
-/// Whether there is anything that names a cluster.
+/// Whether any object references the cluster.
 pub(super) fn has_work(scope: &Scope, key: &ClusterKey) -> bool {
     let objects = objects(scope, key);
     !objects.users.is_empty()
@@ -110,8 +110,8 @@ fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttCluster>> {
         .map(|cluster| scope.complete(&cluster).unwrap_or(cluster))
 }
 
-/// The users and rules that name a cluster; rules by name. Nothing depends on the order of users, and to sort many of them at
-/// each pass is most of its cost.
+/// The objects that reference a cluster, with ACLs sorted by name. Users are unsorted: their order
+/// is irrelevant, and sorting them would dominate the reconcile.
 pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
     let is_here = |namespace: &Option<String>| namespace.as_ref() == Some(&key.namespace);
     let users = scope.caches.users.state_filter(|user| {
@@ -152,10 +152,10 @@ impl Worker {
         }
     }
 
-    /// Works until there is neither a cluster nor anything that names it.
+    /// Runs until the cluster and all objects that reference it are deleted.
     pub(super) async fn run(mut self) {
         let mut pause = None;
-        let failures = format!("rights of {}", self.key);
+        let failures = format!("access control of {}", self.key);
         loop {
             let idle_since = Instant::now();
             let is_woken = match pause {
@@ -169,7 +169,7 @@ impl Worker {
                 // The cause of a failure may be gone now.
                 self.driver.retry_now();
                 self.scope.backoff.succeeded(&failures);
-                // The wait for a batch counts as rest, so the next one follows at once.
+                // Waiting for a batch counts towards the delay, so the next starts at once.
                 let rest = (self.effort * PAUSE_PER_EFFORT).min(DEBOUNCE_MAX);
                 tokio::time::sleep(rest.saturating_sub(idle_since.elapsed()).max(DEBOUNCE)).await;
             }
@@ -240,26 +240,26 @@ impl Worker {
         })
     }
 
-    /// The right to load the machine or the brokers: few workers have it at a time. Not to be held while brokers or the API
-    /// server are waited for.
+    /// Acquires a permit for CPU- or broker-intensive work. Do not hold it while waiting for
+    /// brokers or the API server.
     pub(super) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.permits.passes).acquire_owned().await.ok()
     }
 
-    /// There is no cluster: users that are being deleted may go, the others are told, and it is
-    /// waited for a change.
+    /// Handles a missing cluster: finalises deleted users, updates the other objects' statuses, and
+    /// waits for a change.
     async fn without_cluster(&mut self, mut objects: Objects) -> Outcome {
         self.let_go(&objects).await;
         objects.users.retain(|user| user.metadata.deletion_timestamp.is_none());
         self.refuse(None, &objects, &Problem::unknown_cluster(&self.key.name)).await;
-        // What is there now, not what was: a worker that ends while objects remain is started again.
+        // Check again: a worker that exits while objects remain would be restarted.
         if has_work(&self.scope, &self.key) {
             return Outcome::Unprepared;
         }
         Outcome::Over
     }
 
-    /// The cluster's spec can't be acted upon, or has not been yet: users may go, and are told.
+    /// Handles an invalid or unprepared cluster: finalises deleted users and updates statuses.
     async fn not_prepared(&mut self, cluster: &Arc<MqttCluster>, objects: &Objects) {
         let status = cluster.status.as_ref();
         if status.is_none_or(|status| !status.founded) {
@@ -274,13 +274,13 @@ impl Worker {
         self.refuse(Some(cluster), objects, &problem).await;
     }
 
-    /// Lets all users go that are being deleted: there is no broker that could know them.
+    /// Finalises all deleted users, because no broker can have them.
     async fn let_go(&self, objects: &Objects) {
         let _permit = self.permits.writes.acquire().await;
         finalizer::remove(&self.scope, finalizer::leaving(&objects.users)).await;
     }
 
-    /// Says of all users and rules that nothing can be done with them, and why.
+    /// Reports on all objects that they cannot be reconciled, with the reason.
     async fn refuse(
         &mut self,
         cluster: Option<&Arc<MqttCluster>>,
@@ -303,13 +303,13 @@ impl Worker {
         }
     }
 
-    /// Begins to bring the credentials of the next users up to date.
+    /// Starts reconciling the credentials of the next batch of users.
     fn issue(&mut self, prepared: &Prepared, objects: &Objects) {
         if !self.issuing.is_free() {
             return;
         }
         let handover = self.restored.handover.as_ref();
-        // No batch is under way, so none can bring a certificate that escapes this.
+        // No batch is running, so no certificate can escape this check.
         let (revoked, is_news) = self.revocations.take_list();
         if is_news {
             self.credentials.expire_revoked(&revoked);
@@ -324,8 +324,8 @@ impl Worker {
         }
     }
 
-    /// Compiles all that is known into records. New users wait for their credentials, whatever may take a right away for
-    /// nothing.
+    /// Compiles the policy into records. New users wait for their credentials, but changes that may
+    /// revoke a permission never wait.
     async fn compile(&mut self, prepared: &Prepared, objects: &Objects, is_news: bool) {
         let settings = &prepared.cluster.policy;
         let staying = || {
@@ -376,7 +376,7 @@ impl Worker {
         self.driver.integrate(wanted);
     }
 
-    /// Tells what the cluster's own status says of the policy.
+    /// Publishes the policy state for the cluster's status.
     fn tell_cluster(&self, objects: &Objects) {
         let Some(compiled) = self.driver.compiled() else { return };
         let own = compiled.problems.first().map(|problem| problem.message.clone());
@@ -390,7 +390,7 @@ impl Worker {
         self.scope.rights.set_copies(&self.key, self.driver.copies());
     }
 
-    /// Begins to say what is in force, and to let go whom no broker knows any more.
+    /// Starts writing statuses, and finalising deleted users that no broker has any more.
     fn report(
         &mut self,
         cluster: &Arc<MqttCluster>,
@@ -408,7 +408,7 @@ impl Worker {
         if reached == Reached::Interrupted && !self.driver.is_overdue(now()) {
             report.skip_waiting();
         }
-        // A cluster that was never founded has no broker that could know a user.
+        // A cluster that was never bootstrapped has no user records.
         let founded = cluster.status.as_ref().is_some_and(|status| status.founded);
         let mut leaving = finalizer::leaving(&objects.users);
         leaving.retain(|user| !founded || report.is_forgotten(&user.username()));

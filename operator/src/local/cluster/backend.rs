@@ -1,4 +1,4 @@
-//! The pass's Secrets and status in the state folder, and its events at the terminal. IO.
+//! The local reconcile backend: stores Secrets and status on disk, and prints events. IO.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,18 +16,18 @@ use super::{ClusterTask, now};
 use crate::error_chain::chain;
 use crate::pass::{Age, Backend, Content, Event, Pass, authority_secret, loss_told};
 
-/// The state folder and the terminal, for one pass over one cluster.
+/// The backend for one reconcile of a local cluster.
 pub(super) struct Laptop<'a> {
     task: &'a ClusterTask,
     cluster: &'a ValidatedCluster,
-    /// What was issued, in words. The first certificates are told in one line.
+    /// Descriptions of issued certificates. The initial set is reported in one line.
     issued: Mutex<Vec<String>>,
-    /// Whether a lost CA was found.
+    /// Whether the loss of a CA was detected.
     pub(super) is_ca_lost: AtomicBool,
 }
 
 impl ClusterTask {
-    /// Begins a pass.
+    /// Starts a reconcile.
     pub(super) fn begin<'a>(&'a self, cluster: &'a ValidatedCluster) -> Pass<'a, Laptop<'a>> {
         Pass {
             backend: Laptop {
@@ -56,7 +56,7 @@ impl ClusterTask {
 }
 
 impl Laptop<'_> {
-    /// Takes the lines about what was issued.
+    /// Takes the descriptions of issued certificates.
     pub(super) fn issued(&self) -> Vec<String> {
         std::mem::take(&mut self.issued.lock())
     }
@@ -76,8 +76,8 @@ impl Laptop<'_> {
         Some(self.task.platform.state.path(format!("clusters/{}/{file}", self.task.scoped_name)))
     }
 
-    /// The entries of a Secret are files, and a step changes several of them. So CAs are written to
-    /// a journal first, from which an interrupted write is finished.
+    /// Each Secret entry is a file, and a step changes several. CAs are therefore journalled first,
+    /// so that an interrupted write can be completed.
     fn put_whole(&self, name: &str, data: &SecretData) -> Result<(), String> {
         let Some(path) = self.journal(name) else { return self.put(name, data) };
         if self.seen(name).as_ref() == Some(data) {
@@ -99,7 +99,7 @@ impl Laptop<'_> {
             self.put(&name, &data)?;
         }
         std::fs::remove_file(&path)
-            .map_err(|error| format!("can't remove {}: {error}", path.display()))
+            .map_err(|error| format!("cannot remove {}: {error}", path.display()))
     }
 }
 
@@ -163,15 +163,15 @@ impl Backend for Laptop<'_> {
         self.is_ca_lost.store(true, Ordering::Relaxed);
         let folder = self.task.platform.store.shown_secret_dir(&self.task.namespace, secret);
         let confirm = format!("set spec.tls.authority.rotation.replaceLost to {id}");
-        format!("{folder}: {}", loss_told(source, "of that folder back", &confirm))
+        format!("{folder}: {}", loss_told(source, "of that directory back", &confirm))
     }
 
-    /// The cluster's record stays with its data folders, and says that it was founded.
+    /// The cluster record persists with the data directories, and records the bootstrap.
     fn has_volumes_of_a_ca(&self) -> bool {
         false
     }
 
-    /// The brokers' copy of that CA stays with them, too.
+    /// The brokers' copy of the enrolment CA also persists with their data.
     fn has_volumes_of_an_enrolment_ca(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! The MqttBackups of a cluster on this machine. A task takes the place of a Job. IO.
+//! Runs MqttBackups in local mode, as tasks instead of Jobs. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::backup::keys::Seal;
 use crate::backup::store::ArchiveStore;
 use crate::backup::tasks::BackUp;
 
-/// Work beside the passes. Dropping it ends the work.
+/// A background task, aborted on drop.
 pub(super) struct Work<T>(JoinSet<Result<T, Failure>>);
 
 impl<T: Send + 'static> Work<T> {
@@ -26,7 +26,7 @@ impl<T: Send + 'static> Work<T> {
         Self(JoinSet::from_iter([work]))
     }
 
-    /// The outcome, once.
+    /// Takes the result if the task has finished.
     pub(super) fn ended(&mut self) -> Option<Result<T, Failure>> {
         let joined = self.0.try_join_next()?;
         Some(joined.unwrap_or_else(|error| Err(Reason::JobFailed.because(error.to_string()))))
@@ -49,7 +49,7 @@ impl ClusterTask {
                 self.backups.insert(backup.name_any(), running);
             }
         }
-        // A pass may have written the object again just after its deletion.
+        // A reconcile may have rewritten the object just after its deletion.
         for deleted in before.keys() {
             self.platform.store.remove(&identity(Kind::Backup, &self.namespace, deleted));
         }
@@ -72,8 +72,8 @@ impl ClusterTask {
     ) -> Option<Running> {
         let identity = identity(Kind::Backup, &self.namespace, &backup.name_any());
         let stored = self.platform.store.read::<MqttBackup>(&identity);
-        // An MqttBackup that was deleted during this pass has no status, so it would run as a new one.
-        // Its deletion is told before its status goes.
+        // An MqttBackup deleted during this reconcile has no status, so it would run as if new. The
+        // deletion is queued before the status is removed.
         if !self.wishes.is_empty() {
             return running;
         }
@@ -101,7 +101,7 @@ impl ClusterTask {
         }
         backup.status = Some(after);
         if let Err(error) = self.platform.store.write(&identity, &backup) {
-            tracing::error!(%error, object = %identity, "the object's status was not written");
+            tracing::error!(%error, object = %identity, "cannot write the object's status");
         }
         running
     }
@@ -138,7 +138,7 @@ impl ClusterTask {
         Ok(Work::start(async move { task.run(&store, seal.as_ref(), &admin, &identities).await }))
     }
 
-    /// Opens the destination of `backup`. A volume claim is a folder in the state folder.
+    /// Opens the destination of `backup`. A volume claim maps to a state subdirectory.
     pub(super) fn destination(&self, backup: &MqttBackup) -> Result<ArchiveStore, Failure> {
         let mut folder = self.platform.state.path("volumes");
         if let Some(claim) = &backup.spec.destination.volume_claim {

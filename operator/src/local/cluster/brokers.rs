@@ -1,4 +1,4 @@
-//! The brokers of a cluster as they run: started, restarted after a crash, asked how they are. IO.
+//! Supervises a local cluster's brokers: start, restart after a crash, and status polling. IO.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -19,12 +19,11 @@ use super::configuration::Configured;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
 
-/// The pauses of a broker that crashes again and again, and does not serve in between.
+/// Restart backoff for a broker that keeps crashing without becoming ready.
 const AFTER_CRASHES: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
-/// How long a broker may take to say how it is.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Lines of the log that are shown of a broker that crashed.
+/// Number of log lines shown after a crash.
 const LOG_LINES: usize = 3;
 
 /// The brokers of one cluster, by ordinal.
@@ -43,23 +42,23 @@ struct Broker {
     started_with: String,
     readiness: Readiness,
     status: Result<BrokerStatus, String>,
-    /// Whether this process served when it last answered.
+    /// Whether this process was serving at its last response.
     has_served: bool,
     is_stopping: bool,
-    /// It is not wanted any more.
+    /// Whether the broker is being removed.
     is_leaving: bool,
     crashes: Backoff,
     retry_at: Option<Instant>,
     failure: Option<String>,
 }
 
-/// How brokers are started.
+/// The settings for launching brokers.
 #[derive(Debug, Clone)]
 pub(super) struct Program<'a> {
     pub(super) binary: &'a Path,
     pub(super) state: &'a StateDir,
     pub(super) console: &'a Console,
-    /// Below which the logs are: the namespace, unless it is the default one.
+    /// The log subdirectory: the namespace, unless it is `default`.
     pub(super) scope: &'a str,
     /// Where clients connect.
     pub(super) client_address: ClientAddress,
@@ -70,15 +69,15 @@ impl Brokers {
         Self { all: Vec::new(), exits }
     }
 
-    /// Takes in new configurations; brokers that run go on with the ones that they were started with,
-    /// those that have none any more stop.
+    /// Stores new configurations. Running brokers keep their current one until restarted, and
+    /// brokers without a configuration are stopped.
     pub(super) fn configure(&mut self, configured: Vec<Configured>) {
         for broker in &mut self.all {
             let leaves = configured.iter().all(|next| next.name != broker.configured.name);
             if std::mem::replace(&mut broker.is_leaving, leaves) == leaves {
                 continue;
             }
-            // One that is wanted again while it stops is started when it has.
+            // A broker that is re-added while stopping is restarted after it exits.
             broker.is_stopping |= broker.process.is_some();
             if let Some(process) = broker.process.as_mut().filter(|_| leaves) {
                 process.request_stop();
@@ -99,7 +98,7 @@ impl Brokers {
         }
     }
 
-    /// Starts what should run and doesn't.
+    /// Starts the desired brokers that are not running.
     pub(super) fn start(&mut self, program: &Program<'_>) {
         for broker in &mut self.all {
             let is_due = broker.retry_at.is_none_or(|at| Instant::now() >= at);
@@ -109,7 +108,7 @@ impl Brokers {
         }
     }
 
-    /// Takes note of a broker that ended.
+    /// Handles a broker's exit.
     pub(super) fn exited(&mut self, exited: &Exited, program: &Program<'_>) {
         let found = self.all.iter_mut().find(|broker| {
             broker.process.as_ref().is_some_and(|process| process.pid == exited.pid)
@@ -120,12 +119,12 @@ impl Brokers {
         self.forget_gone();
     }
 
-    /// Forgets those that were to go and have.
+    /// Drops removed brokers that have exited.
     fn forget_gone(&mut self) {
         self.all.retain(|broker| !broker.is_leaving || broker.process.is_some());
     }
 
-    /// Asks all brokers how they are, at once.
+    /// Polls the status of all brokers concurrently.
     pub(super) async fn observe(&mut self, admin: &dyn BrokerAdmin) {
         let answers = join_all(self.all.iter().map(|broker| async {
             if broker.process.is_none() {
@@ -133,7 +132,7 @@ impl Brokers {
             }
             match tokio::time::timeout(STATUS_TIMEOUT, admin.status(&broker.endpoint)).await {
                 Ok(answer) => answer.map_err(|error| error.chain()),
-                Err(_) => Err("it does not answer within 1 s".to_owned()),
+                Err(_) => Err("no response within 1 s".to_owned()),
             }
         }))
         .await;
@@ -143,7 +142,7 @@ impl Brokers {
         }
     }
 
-    /// What the rollout planner is told.
+    /// The input of the rollout planner.
     pub(super) fn observed(&self, version: &str, template: &str) -> Vec<Observed> {
         self.all.iter().map(|broker| broker.observed(version, template)).collect()
     }
@@ -152,7 +151,8 @@ impl Brokers {
         self.all.iter().filter_map(|broker| broker.status.as_ref().ok())
     }
 
-    /// The last answers. A running broker without one is silent if it served when it last answered.
+    /// The latest statuses. A running broker without one is unreachable if it was last seen
+    /// serving.
     pub(super) fn survey(&self) -> Survey {
         let name = |broker: &Broker| broker.configured.name.clone();
         let answer = |broker: &Broker| Some((name(broker), broker.status.clone().ok()?));
@@ -168,7 +168,7 @@ impl Brokers {
             .max_by_key(|status| status.raft.term)
     }
 
-    /// Where the brokers are asked.
+    /// The brokers' admin API endpoints.
     pub(super) fn endpoints(&self) -> Vec<BrokerEndpoint> {
         self.all.iter().map(|broker| broker.endpoint.clone()).collect()
     }
@@ -185,11 +185,11 @@ impl Brokers {
         self.all.iter().any(|broker| broker.process.is_some())
     }
 
-    /// Asks one broker to stop; it is started again when it has.
+    /// Stops a broker gracefully. It is restarted after it exits.
     pub(super) fn restart(&mut self, name: &str) {
         let broker = self.all.iter_mut().find(|broker| broker.configured.name == name);
         let Some(broker) = broker else { return };
-        // A crashed broker need not sit out its pause: it has other settings now.
+        // Skip the crash backoff, because the settings have changed.
         broker.retry_at = None;
         if let Some(process) = &mut broker.process {
             broker.is_stopping = true;
@@ -220,7 +220,7 @@ impl Broker {
             process: None,
             started_with: String::new(),
             readiness: Readiness::Unready(Timestamp::now()),
-            status: Err("it was not started yet".to_owned()),
+            status: Err("it has not been started yet".to_owned()),
             has_served: false,
             is_stopping: false,
             is_leaving: false,
@@ -247,7 +247,7 @@ impl Broker {
         self.started_with.clone_from(&self.configured.digest);
         self.readiness = Readiness::Unready(Timestamp::now());
         if let Some(port) = self.configured.ports.occupied(program.client_address.ip()) {
-            return self.crashed(format!("port {port} is in use by another program"), program);
+            return self.crashed(format!("port {port} is in use by another process"), program);
         }
         match launch.start(exits.clone()) {
             Ok(process) => {
@@ -274,7 +274,7 @@ impl Broker {
         self.process = None;
         self.status = Err(format!("it {}", exited.how));
         if self.is_leaving {
-            program.console.step(&self.configured.name, "stopped: it is not wanted any more");
+            program.console.step(&self.configured.name, "stopped: removed from the cluster");
         }
         if std::mem::take(&mut self.is_stopping) || self.is_leaving {
             self.retry_at = None;
@@ -289,12 +289,12 @@ impl Broker {
         self.readiness = Readiness::Unready(Timestamp::now());
         let log = self.log_below(program);
         let (again, shown) = (super::super::console::human(backoff), program.state.shown(&log));
-        let text = format!("{how}; starting it again in {again}; its log {shown} ends with:");
+        let text = format!("{how}; restarting in {again}; its log {shown} ends with:");
         program.console.step(&self.configured.name, &text);
         for line in log_tail(&program.state.path(&log), LOG_LINES) {
             program.console.text(&format!("             {line}"));
         }
-        // One crash happens; a second one is a state.
+        // Report a failure only after repeated crashes.
         self.failure =
             (self.crashes.failures > 1).then(|| format!("{how}, {} times", self.crashes.failures));
     }

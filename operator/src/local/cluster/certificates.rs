@@ -1,5 +1,5 @@
-//! The pass's steps for certificates on this machine. Passes come far more often than files change, so their results are
-//! kept. IO.
+//! Certificate reconciliation in local mode. Results are cached, because reconciles are far more
+//! frequent than file changes. IO.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,9 +19,9 @@ use crate::error_chain::chain;
 use crate::pass::expiry::Holders;
 use crate::pass::rotation::{Rotation, is_waiting};
 
-/// Names by which brokers on this machine are reached.
+/// Host names of local brokers.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-/// How often the files are read for their dates.
+/// Interval between certificate expiry checks.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The names in the brokers' certificate for clients. `further` is `tls.subjectAltNames`.
@@ -32,13 +32,13 @@ pub(super) fn server_names(clients: ClientAddress, further: &[String]) -> Vec<St
     names
 }
 
-/// The folder with what the brokers of a cluster trust, below the state folder.
+/// The directory of a cluster's trust anchors, relative to the state directory.
 pub(super) fn trust_dir(scoped_name: &str) -> String {
     format!("clusters/{scoped_name}/trust")
 }
 
 impl ClusterTask {
-    /// Brings certificates and copies up to date. Brokers notice new files by themselves.
+    /// Updates certificates and Secret copies. Brokers reload the files automatically.
     pub(super) async fn issue_and_copy(&mut self, cluster: &ValidatedCluster) {
         let (pass, before) = (self.begin(cluster), &self.certificates);
         let brokers = self.record.as_ref().map_or(0, |record| record.replicas);
@@ -66,11 +66,11 @@ impl ClusterTask {
 
     pub(super) fn tell_copied(&self, copied: Result<(), String>) {
         if let Err(problem) = copied {
-            self.say(&format!("Secrets were not copied for the brokers: {problem}"));
+            self.say(&format!("cannot copy Secrets for the brokers: {problem}"));
         }
     }
 
-    /// What the brokers trust, beside their configuration.
+    /// Writes the trust anchors next to the brokers' configuration.
     fn write_trust(&self, authority: &Authority) -> Result<(), StateError> {
         let folder = self.platform.state.path(trust_dir(&self.scoped_name));
         for (file, purpose) in
@@ -85,7 +85,7 @@ impl ClusterTask {
         Ok(())
     }
 
-    /// Advances a rotation, and notes in the status where it stands. Returns whether a step was taken.
+    /// Advances a CA rotation and records its progress. Returns whether a step was taken.
     pub(super) async fn rotate(
         &mut self,
         cluster: &ValidatedCluster,
@@ -102,7 +102,7 @@ impl ClusterTask {
         }
         let status = self.statuses.cluster.get_or_insert_default();
         let before = std::mem::replace(&mut status.authority, report.clone());
-        // What waits for no broker waits for the user.
+        // A rotation that is not waiting for a broker needs user action.
         if let Some(after) =
             report.filter(|it| !is_taken && is_waiting(it) && it.waiting_for.is_empty())
             && before.is_none_or(|before| before.message != after.message)
@@ -112,7 +112,7 @@ impl ClusterTask {
         is_taken
     }
 
-    /// How near the certificates are to their end.
+    /// Returns the certificates' expiry status.
     pub(super) fn outlook(&mut self, cluster: &ValidatedCluster) -> Outlook {
         if let Some((_, known)) = self.outlook.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY)
         {

@@ -1,4 +1,4 @@
-//! Each broker's configuration file, and the ports in it. IO: writes files, tries ports.
+//! Port assignment and configuration files for local brokers. IO: writes files, probes ports.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -28,24 +28,24 @@ pub(super) struct Configured {
     pub(super) ports: BrokerPorts,
 }
 
-/// What configurations are made from.
+/// The inputs for generating configurations.
 pub(super) struct Request<'a> {
     pub(super) state: &'a StateDir,
     pub(super) store: &'a Store,
     pub(super) cluster: &'a ValidatedCluster,
-    /// The cluster's name as folders have it.
+    /// The cluster name as used in paths.
     pub(super) scoped_name: &'a str,
-    /// Instead of the first listener's port.
+    /// Overrides the first listener's port.
     pub(super) listener_port_base: Option<u16>,
     /// Where clients connect.
     pub(super) client_address: ClientAddress,
-    /// Whether the broker program has a console.
+    /// Whether the broker binary includes the console.
     pub(super) has_console: bool,
-    /// Ports of brokers that run stay, free or not.
+    /// Running brokers keep their ports without an availability check.
     pub(super) are_running: bool,
 }
 
-/// Gives every broker its ports: those it had, while nobody else has them.
+/// Assigns ports to every broker, reusing previous ports that are still free.
 ///
 /// # Errors
 /// There is no free port.
@@ -62,7 +62,7 @@ pub(super) fn assign_ports(
             all.for_each(|port| ports.reserve(port));
         }
     }
-    // Every broker knows where all others would be: one that is added needs no restart of them.
+    // Assign ports for all possible peers, so that scaling up needs no restarts.
     for ordinal in 0..REPLICAS_MAX {
         let name = cluster.names.broker(ordinal);
         let before = record.ports.remove(&name).unwrap_or_default();
@@ -103,10 +103,10 @@ pub(super) fn assign_ports(
     Ok(())
 }
 
-/// Writes every broker's configuration; files that say the same already are left alone.
+/// Writes each broker's configuration, skipping unchanged files.
 ///
 /// # Errors
-/// In words: the broker would refuse it, or it can't be written.
+/// The configuration is invalid or cannot be written.
 pub(super) fn write(
     request: &Request<'_>,
     record: &ClusterRecord,

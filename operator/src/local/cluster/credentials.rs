@@ -1,4 +1,4 @@
-//! What users prove themselves with: made, kept and renewed in the state folder. IO.
+//! Generates, stores and renews user credentials in the state directory. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::error_chain::chain;
 use crate::pass::credentials::{IssueRequest, existing, given_entry, kept, missing};
 use crate::pass::revocation::is_listed;
 
-/// What is known of one user's credentials.
+/// The state of one user's credentials.
 #[derive(Debug, Clone)]
 pub(super) struct Credentials {
-    /// What the brokers need to know.
+    /// The credential sent to the brokers.
     pub(super) credential: UserCredential,
-    /// What is wrong; `None` when its Secret holds all.
+    /// `None` if the user's Secret is complete.
     pub(super) problem: Option<Problem>,
-    /// Its certificate, where it has one.
+    /// The user's certificate, if any.
     pub(super) certificate: Option<CertificateReport>,
     renew_at: Option<Timestamp>,
     user: Arc<MqttUser>,
@@ -34,7 +34,7 @@ pub(super) struct Credentials {
     uri: String,
 }
 
-/// What credentials are made from.
+/// The inputs for generating credentials.
 pub(super) struct Request<'a> {
     pub(super) store: &'a Store,
     pub(super) authority: &'a Authority,
@@ -42,11 +42,11 @@ pub(super) struct Request<'a> {
     pub(super) namespace: &'a str,
     /// Secrets of the manifests, by name.
     pub(super) secrets: &'a std::collections::BTreeMap<String, GivenSecret>,
-    /// Where clients with a password connect, and those with a certificate.
+    /// Connection URIs for password and certificate authentication.
     pub(super) uris: (&'a str, &'a str),
     /// The brokers' list of revoked certificates.
     pub(super) revoked: &'a List,
-    /// Hears what came of each look at a user's Secret.
+    /// Called with the result of each check of a user's Secret.
     pub(super) looked: &'a dyn Fn(&MqttUser, Look<'_>),
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Request<'a> {
 #[derive(Debug, Default)]
 pub(super) struct AllCredentials {
     known: HashMap<String, Credentials>,
-    /// Of the authority that they were made with.
+    /// Identifies the CA that the credentials were issued with.
     mark: String,
     /// The restore that is under way.
     pub(super) handover: Option<Arc<Handover>>,
@@ -65,13 +65,13 @@ impl AllCredentials {
         self.known.get(name)
     }
 
-    /// Starts or ends a restore. All credentials become due.
+    /// Starts or ends a restore, and marks all credentials for a refresh.
     pub(super) fn restore(&mut self, handover: Option<Arc<Handover>>) {
         self.handover = handover;
         self.known.values_mut().for_each(|known| known.renew_at = Some(Timestamp::UNIX_EPOCH));
     }
 
-    /// Makes the users due whose certificate is on the list. Returns whether there is one.
+    /// Marks users with revoked certificates for renewal. Returns whether there are any.
     pub(super) fn expire_revoked(&mut self, list: &List) -> bool {
         let mut is_any = false;
         for known in
@@ -82,7 +82,7 @@ impl AllCredentials {
         is_any
     }
 
-    /// Brings them up to date; users for whom nothing changed cost nothing. Returns whether anything changed.
+    /// Updates credentials, skipping unchanged users. Returns whether anything changed.
     pub(super) fn ensure(
         &mut self,
         request: &Request<'_>,
@@ -113,7 +113,7 @@ impl AllCredentials {
             });
             kept.insert(name, credentials);
         }
-        // What remains belongs to users that are gone, and goes with them.
+        // The remaining entries belong to deleted users.
         for (_, gone) in self.known.drain() {
             if !kept.contains_key(&gone.user.name_any()) {
                 request.store.remove_secret(request.namespace, &gone.user.secret_name());
@@ -149,10 +149,7 @@ fn make(
     };
     let entry = user.given_secret().map(|named| match &given {
         Some(given) => given_entry(user, &named.name, &given.1),
-        None => Err(missing(format!(
-            "the Secret {} is not there: add it to the folder of manifests",
-            named.name
-        ))),
+        None => Err(missing(format!("Secret {} not found: add it to the manifests", named.name))),
     });
     let made = entry.transpose().and_then(|entry| wanted.issue(entry.as_deref(), now));
     let issued = wanted.conclude(made, now).and_then(|issued| {
@@ -164,7 +161,7 @@ fn make(
         Ok(issued)
     });
     let (credential, problem, certificate, renew_at) = match issued {
-        // Only an edit ends a problem here, and that is noticed.
+        // No retry: only an edit can fix this, and edits trigger a reconcile.
         Ok(made) if made.problem.is_some() => {
             (made.credential, made.problem, made.certificate, None)
         }

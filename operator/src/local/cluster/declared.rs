@@ -1,4 +1,4 @@
-//! The declared objects of a cluster on this machine: Secrets and statuses. IO.
+//! Reconciles rules, sinks, schemas and the other declared kinds in local mode. IO.
 
 use operator_core::cluster::ValidatedCluster;
 use operator_core::kinds::{Find, Wanted};
@@ -9,7 +9,7 @@ use super::super::manifest::{Identity, Kind};
 use super::{ClusterTask, Edit, now};
 
 impl ClusterTask {
-    /// Compiles them if they, their Secrets, their ConfigMaps or their modules have changed.
+    /// Recompiles the objects if they or their Secrets, ConfigMaps or modules have changed.
     pub(super) fn integrate(&mut self, cluster: &ValidatedCluster) {
         let name = cluster.names.integration_secret();
         let folder = self.platform.store.secret_dir(&self.namespace, &name);
@@ -42,7 +42,7 @@ impl ClusterTask {
         }
     }
 
-    /// Writes their statuses, and prints the problems that come and go.
+    /// Writes their statuses, and prints new and resolved problems.
     pub(super) fn report_integrations(&self) {
         if self.desired.integrations.is_empty() {
             return;
@@ -56,7 +56,9 @@ impl ClusterTask {
             let Some(after) = report.integration(object, before.as_ref()) else { continue };
             let news = news(before.as_ref().map(Said::from).unwrap_or_default(), (&after).into());
             match (store.write_integration(&identity, object.clone(), &after), news) {
-                (Err(error), _) => tracing::error!(%error, %identity, "a status was not written"),
+                (Err(error), _) => {
+                    tracing::error!(%error, %identity, "cannot write the object's status")
+                }
                 (Ok(true), Some(news)) if news.is_problem => {
                     self.say(&format!("{identity}: {}: {}", news.reason, news.note))
                 }
@@ -66,7 +68,7 @@ impl ClusterTask {
         }
     }
 
-    /// Removes the files of deleted objects. A pass may have written them after their deletion.
+    /// Removes the files of deleted objects, which a concurrent reconcile may have rewritten.
     pub(super) fn forget_integrations(&self, edits: &[Edit]) {
         for kind in Kind::declared() {
             for edit in
@@ -78,7 +80,7 @@ impl ClusterTask {
         }
     }
 
-    /// Whether an edit is that of an object that did not compile, or of its ConfigMap.
+    /// Whether an edit concerns an object that failed to compile, or its ConfigMap.
     pub(super) fn is_refused_integration(&self, edit: &Edit) -> bool {
         let Some(compiled) = self.rights.driver().compiled() else { return false };
         let mut edited = self.desired.integrations.iter().filter(|object| match edit.kind {

@@ -1,4 +1,4 @@
-//! What a cluster's task is told: the objects that concern it, and what was edited. Pure data.
+//! The desired state sent to a cluster's task: its objects and recent edits. Pure data.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use operator_api::{
 use operator_core::kinds::ConfigMapData;
 use operator_core::user::SecretData;
 
-/// A Secret of the manifests.
+/// A Secret defined in the manifests.
 pub(crate) type GivenSecret = Arc<(ObjectMeta, SecretData)>;
 
-/// Everything that one cluster is made from.
+/// The desired state of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Desired {
     pub(crate) cluster: Arc<MqttCluster>,
@@ -28,9 +28,9 @@ pub(crate) struct Desired {
     pub(crate) secrets: BTreeMap<String, GivenSecret>,
     /// Their ConfigMaps, by name.
     pub(crate) config_maps: BTreeMap<String, Arc<(ObjectMeta, ConfigMapData)>>,
-    /// What was edited since the message before.
+    /// The edits since the previous update.
     pub(crate) edits: Vec<Edit>,
-    /// When that was noticed.
+    /// When the edits were detected.
     pub(crate) noticed: Instant,
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Edit {
     pub(crate) source: String,
 }
 
-/// Statuses as they were written last.
+/// The most recently written statuses.
 #[derive(Debug, Default)]
 pub(crate) struct Statuses {
     pub(crate) cluster: Option<MqttClusterStatus>,
@@ -55,7 +55,7 @@ pub(crate) struct Statuses {
 }
 
 impl Statuses {
-    /// Forgets those of objects that were deleted: one that is made again is another.
+    /// Drops the statuses of deleted objects, so that a recreated object starts afresh.
     pub(crate) fn forget_deleted(&mut self, edits: &[Edit]) {
         for edit in edits.iter().filter(|edit| edit.verb == "deleted") {
             match edit.kind {

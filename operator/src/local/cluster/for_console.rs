@@ -1,4 +1,4 @@
-//! What the console needs of a cluster's task: a link that logs in, and the diagnosis. IO.
+//! Web console support in local mode: login links and diagnosis reports. IO.
 
 use broker_admin_api::{LinkRequest, LoginLink, path};
 use kube::ResourceExt as _;
@@ -20,11 +20,11 @@ impl ClusterTask {
         let link = self.admin.as_ref()?.post::<_, LoginLink>(broker, path::LOGIN_LINKS, &request);
         Some(match link.await {
             Ok(link) => link.at(&url),
-            Err(error) => format!("{url}, without a link that logs in: {}", error.chain()),
+            Err(error) => format!("{url} (cannot create a login link: {})", error.chain()),
         })
     }
 
-    /// Tells the brokers what is wrong with the manifests and the objects.
+    /// Sends manifest and object problems to the brokers.
     pub(super) async fn diagnose(&mut self, admin: &HttpsAdmin, found: &Found) {
         if !self.statuses.cluster.as_ref().is_some_and(|it| self.diagnosed.is_due(it, now())) {
             return;

@@ -1,4 +1,4 @@
-//! The restore of an archive into a new cluster on this machine. IO.
+//! Restores an archive into a new local cluster. IO.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::backup::archive::{pack, unpack};
 use crate::backup::keys::PrivateKeys;
 use crate::backup::tasks;
 
-/// The pause before a step is tried again. An edit ends it.
+/// Delay before retrying a step. An edit triggers an immediate retry.
 const RETRY: Duration = Duration::from_secs(15);
 
 /// The state of a cluster's restore.
@@ -30,7 +30,7 @@ pub(super) struct Founding {
     /// The file's content that `handover` was read from.
     packed: Vec<u8>,
     work: Option<Work<()>>,
-    /// The end of the last step.
+    /// When the last step finished.
     ended: Option<Instant>,
     /// The time of the manifests that the last step worked with.
     manifests: Option<Instant>,
@@ -38,11 +38,11 @@ pub(super) struct Founding {
 }
 
 impl ClusterTask {
-    /// Takes the next step of a restore. `true`: the pass must wait, because the CA is not known.
+    /// Advances a restore. Returns true if the reconcile must wait for the archive's CA.
     pub(super) fn waits_for_archive(&mut self, cluster: &ValidatedCluster) -> bool {
         let mut status = self.statuses.cluster.clone().unwrap_or_default();
         status.founded = self.is_founded();
-        // With a new handover the pass first issues certificates of its CA.
+        // After a new handover, the reconcile first issues certificates from the restored CA.
         let is_issued = !self.read_handover() && self.certificates.leaves.is_some();
         let (object, handover) =
             (Arc::clone(&self.desired.cluster), self.founding.handover.clone());
@@ -72,7 +72,7 @@ impl ClusterTask {
         founding::explain(status, self.founding.report.as_ref(), &self.desired.cluster, now());
     }
 
-    /// Once the manifests are enforced, users with their credentials leave the handover.
+    /// Once the manifests are enforced, removes restored users from the handover.
     pub(super) fn close_restore(&self, is_enforced: bool) {
         let is_founded = self.is_founded();
         let credentials = &self.rights.credentials;
@@ -84,7 +84,7 @@ impl ClusterTask {
         let Some(settled) = open.settled(cluster, claimed, now()) else { return };
         match write_private(&self.handover_path(), &pack(&settled)) {
             Ok(()) => self.say(&settled.summary()),
-            Err(error) => tracing::error!(%error, "the end of the restore was not recorded"),
+            Err(error) => tracing::error!(%error, "cannot record the completion of the restore"),
         }
     }
 
@@ -92,7 +92,7 @@ impl ClusterTask {
         handover_path(&self.platform.state, &self.scoped_name)
     }
 
-    /// Takes up a handover that has changed; returns whether it has.
+    /// Reloads the handover. Returns whether it has changed.
     fn read_handover(&mut self) -> bool {
         let packed = std::fs::read(self.handover_path()).unwrap_or_default();
         if packed == self.founding.packed {
@@ -128,7 +128,7 @@ impl ClusterTask {
         }
     }
 
-    /// Starts to restore `archive`, or without one to fetch.
+    /// Starts restoring `archive`, or fetching one if none is given.
     fn start_step(
         &self,
         cluster: &ValidatedCluster,

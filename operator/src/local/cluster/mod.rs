@@ -1,7 +1,8 @@
-//! One cluster on this machine: a task that owns its brokers and brings them, pass by pass, to what the manifests say. IO.
+//! The task that owns a local cluster's brokers and reconciles them with the manifests. IO.
 //!
-//! A pass derives everything from what is there: certificates, configurations, processes, rights, then what the brokers report and the one
-//! step that the planners choose from it. What it needs to remember is in the state folder.
+//! Each reconcile updates certificates, configurations, processes and the access policy, then polls
+//! the brokers and takes the one step that the planners choose. Persistent state is in the state
+//! directory.
 
 mod backend;
 mod backups;
@@ -52,20 +53,20 @@ use crate::pass::diagnosis::Diagnosed;
 use crate::pass::modules::Modules;
 use crate::pass::revocation::Revocations;
 
-/// Brokers that ended and were not looked at yet.
+/// Capacity of the broker exit channel.
 const EXITS_MAX: usize = 16;
-/// Between passes while everything is as it should be.
+/// Reconcile interval in the steady state.
 const AT_REST: Duration = Duration::from_secs(1);
-/// Between passes while something is on its way.
+/// Reconcile interval while a change is in progress.
 const UNDER_WAY: Duration = Duration::from_millis(50);
-/// Between passes while a change of rights is on its way.
+/// Reconcile interval while an access policy change propagates.
 const EDIT_UNDER_WAY: Duration = Duration::from_millis(10);
-/// For how long passes hurry for a change of rights.
+/// How long the fast interval applies after an access policy change.
 const EDIT_FRESH: Duration = Duration::from_secs(3);
-/// How often certificates are looked at though nothing changed.
+/// Interval between certificate checks when nothing has changed.
 const CERTIFICATES_EVERY: Duration = Duration::from_secs(60);
 
-/// What every cluster's task shares.
+/// State shared by all cluster tasks.
 #[derive(Debug, Clone)]
 pub(crate) struct Platform {
     pub(crate) state: StateDir,
@@ -78,17 +79,17 @@ pub(crate) struct Platform {
     /// Where clients connect.
     pub(crate) client_address: ClientAddress,
     pub(crate) metrics: Metrics,
-    /// The folder of manifests, as it is told to people.
+    /// The manifest paths, for display.
     pub(crate) manifests: String,
     pub(crate) inputs: Inputs,
 }
 
-/// How a cluster's task ends.
+/// The shutdown signals of a cluster's task.
 #[derive(Debug, Clone)]
 pub(crate) struct Ending {
-    /// The brokers shall stop.
+    /// Stop the brokers gracefully.
     pub(crate) stop: watch::Receiver<bool>,
-    /// At once.
+    /// Kill the brokers immediately.
     pub(crate) hurry: watch::Receiver<bool>,
 }
 
@@ -100,32 +101,32 @@ enum Event {
     Time,
 }
 
-/// Ends when `told` is true or can't become so any more.
+/// Waits until `told` is true or its sender is dropped.
 async fn told(told: &mut watch::Receiver<bool>) {
     let _ = told.wait_for(|told| *told).await;
 }
 
-/// One cluster.
+/// The reconciler of one local cluster.
 pub(crate) struct ClusterTask {
     platform: Platform,
     wishes: mpsc::Receiver<Desired>,
     ending: Ending,
-    /// Told once, after the first pass.
+    /// Signalled once, after the first reconcile.
     started: Option<mpsc::Sender<()>>,
     desired: Desired,
     namespace: String,
-    /// The cluster's name as folders have it.
+    /// The cluster name as used in paths.
     scoped_name: String,
     record: Option<ClusterRecord>,
-    /// The spec that is acted upon: the last one that made sense.
+    /// The active spec: the last valid one.
     cluster: Option<ValidatedCluster>,
-    /// Why that is not the whole of the newest spec.
+    /// Why the latest spec is not fully applied.
     problems: Vec<Problem>,
     certificates: Certificates<String>,
     certificates_at: Option<Instant>,
-    /// Whether a CA is lost, which only a person can mend.
+    /// Whether a CA is lost, which requires manual repair.
     is_ca_lost: bool,
-    /// How near the certificates are to their end, and when that was found.
+    /// The cached certificate expiry status, and when it was computed.
     outlook: Option<(Instant, Outlook)>,
     admin: Option<Arc<HttpsAdmin>>,
     brokers: Brokers,
@@ -133,14 +134,14 @@ pub(crate) struct ClusterTask {
     rights: Rights,
     modules: Modules,
     revocations: Revocations,
-    /// The copies for sinks and bridges that were written last.
+    /// The last written Secret copies for sinks and bridges.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
     founding: founding::Founding,
     statuses: Statuses,
-    /// Whether the manifests were not looked at since they changed.
+    /// Whether the manifests have changed since the last reconcile.
     is_desired_new: bool,
-    /// Edits whose effect was not told yet.
+    /// Edits whose result has not been reported yet.
     edits: Vec<Edit>,
     edits_noticed: Instant,
     told: report::Told,
@@ -192,7 +193,7 @@ impl ClusterTask {
         }
     }
 
-    /// Runs until the ending says so or the wishes end; then stops the brokers.
+    /// Runs until shutdown or until the update channel closes, then stops the brokers.
     pub(crate) async fn run(mut self) {
         let mut stop = self.ending.stop.clone();
         let seconds = self.platform.metrics.reconcile_seconds.with_label_values(&["cluster"]);
@@ -242,8 +243,8 @@ impl ClusterTask {
         }
         self.statuses.forget_deleted(&edits);
         self.forget_integrations(&edits);
-        // Also those of users that were deleted before anything was made for them here. What was deleted before this task
-        // began went with its cluster, and is kept.
+        // Includes users deleted before this task created their credentials. Users deleted before
+        // the task started were removed with their cluster, so their Secrets are kept.
         let deleted = edits.iter().filter(|edit| (edit.kind, edit.verb) == ("MqttUser", "deleted"));
         self.note_deleted(deleted.clone().map(|edit| edit.name.as_str()));
         for edit in deleted {
@@ -256,7 +257,7 @@ impl ClusterTask {
     }
 
     fn note_exit(&mut self, exited: &Exited) {
-        tracing::debug!(broker = exited.name, pid = exited.pid, how = exited.how, "a broker ended");
+        tracing::debug!(broker = exited.name, pid = exited.pid, how = exited.how, "broker exited");
         let program = program(&self.platform, &self.namespace);
         self.brokers.exited(exited, &program);
     }
@@ -265,7 +266,7 @@ impl ClusterTask {
         self.record.as_ref().is_some_and(|record| record.founded)
     }
 
-    /// Something about the whole cluster.
+    /// Prints a cluster-level message.
     fn say(&self, text: &str) {
         self.platform.console.step(&self.scoped_name, text);
     }

@@ -1,4 +1,4 @@
-//! One pass of a cluster's task: the steps of [`crate::pass`], with processes as brokers. IO.
+//! One reconcile of a local cluster: the steps of [`crate::pass`], with broker processes. IO.
 
 use std::time::{Duration, Instant};
 
@@ -26,11 +26,11 @@ use crate::pass::balance;
 use crate::pass::membership_change::{self, Changed};
 use crate::policy_sync;
 
-/// What brokers are started from is told apart by their configuration alone.
+/// Local brokers have no pod template, and differ only in their configuration.
 const TEMPLATE: &str = "current";
 
 impl ClusterTask {
-    /// One look at everything; returns how long nothing more needs to be looked at.
+    /// Reconciles once. Returns the delay until the next reconcile.
     pub(super) async fn pass(&mut self) -> Duration {
         if self.is_desired_new {
             self.is_desired_new = false;
@@ -92,7 +92,7 @@ impl ClusterTask {
         }
     }
 
-    /// Takes the newest spec as the one to act upon. The error says which of it is not in force.
+    /// Adopts the latest spec. The error lists the parts that are not applied.
     fn adopt(&mut self) -> Result<(), Vec<Problem>> {
         let manifest = self.manifest();
         let internal = |message: String| vec![Problem::new(ProblemReason::InvalidValue, message)];
@@ -126,27 +126,27 @@ impl ClusterTask {
         held_back.map_or(Ok(()), |problem| Err(vec![problem]))
     }
 
-    /// How many brokers shall run now.
+    /// The number of brokers that should be running now.
     fn brokers_now(&self, cluster: &ValidatedCluster) -> u16 {
         let (running, is_founded) = self.record.as_ref().map_or((0, false), |record| {
-            // Nothing runs yet that a cluster which was not founded could lose.
+            // A cluster that is not bootstrapped has nothing to lose.
             (if record.founded { record.replicas } else { 0 }, record.founded)
         });
         membership::brokers_now(cluster, running, is_founded, self.brokers.statuses())
     }
 
-    /// Brokers that are no members any more stop.
+    /// Stops brokers that are no longer members.
     fn shrink(&mut self, cluster: &ValidatedCluster, found: &Found) {
         let replicas = self.brokers_now(cluster);
         if found.observed.len() <= usize::from(replicas) {
             return;
         }
         if let Err(problem) = self.configure(cluster, replicas) {
-            self.say(&format!("brokers that are not wanted go on: {problem}"));
+            self.say(&format!("cannot stop surplus brokers: {problem}"));
         }
     }
 
-    /// Ports and configurations of so many brokers; others stop.
+    /// Configures `replicas` brokers and stops any others.
     fn configure(&mut self, cluster: &ValidatedCluster, replicas: u16) -> Result<(), String> {
         let Some(record) = &mut self.record else { return Ok(()) };
         let platform = &self.platform;
@@ -172,19 +172,19 @@ impl ClusterTask {
         Ok(())
     }
 
-    /// A spec that can't be acted upon: said; what runs goes on as it was.
+    /// Reports a spec that cannot be applied. Running brokers are unaffected.
     fn refuse(&mut self, problems: &[Problem]) {
         let object = self.with_status(self.statuses.cluster.clone());
         let status = operator_core::cluster::refused::invalid(&object, problems, now());
         self.put_cluster(&status);
         self.statuses.cluster = Some(status);
         for problem in problems {
-            self.say(&format!("not in force: {}: {}", problem.reason.as_str(), problem.message));
+            self.say(&format!("not applied: {}: {}", problem.reason.as_str(), problem.message));
         }
         self.edits.clear();
     }
 
-    /// Certificates and credentials, where they are due, and rights, where they changed.
+    /// Renews certificates and credentials if due, and recompiles the access policy if changed.
     async fn prepare(&mut self, cluster: &ValidatedCluster) {
         let is_due = self.certificates_at.is_none_or(|at| at.elapsed() >= CERTIFICATES_EVERY);
         if !is_due {
@@ -225,7 +225,7 @@ impl ClusterTask {
         }
     }
 
-    /// Where clients of a way of authentication connect on this machine.
+    /// The local connection URI for an authentication method.
     fn uri(&self, cluster: &ValidatedCluster, method: AuthenticationMethod) -> String {
         let listener = client_listener(cluster, method);
         let first = self.brokers.configured().next();
@@ -239,7 +239,7 @@ impl ClusterTask {
         }
     }
 
-    /// What the brokers report, and what the planners make of it.
+    /// Collects the brokers' reports and the planners' decisions.
     fn found(&self, cluster: &ValidatedCluster) -> Found {
         let observed = self.brokers.observed(&self.platform.version, TEMPLATE);
         let now = now();
@@ -263,7 +263,7 @@ impl ClusterTask {
         Found { observed, wanted, membership, rollout }
     }
 
-    /// Takes one step at most; whether one was taken.
+    /// Takes at most one step. Returns whether it did.
     async fn act(&mut self, admin: &HttpsAdmin, cluster: &ValidatedCluster, found: &Found) -> bool {
         if found.membership == Step::RecordFounded {
             self.set_founded();
@@ -284,8 +284,12 @@ impl ClusterTask {
                     return true;
                 }
                 Ok(None) => {}
-                // Most of these pass by themselves: a leader that has just changed, a link that is not up yet.
-                Err(problem) => tracing::info!(step = step.as_str(), problem, "try again"),
+                // Usually transient: a recent leader change, or a peer link that is not up yet.
+                Err(problem) => tracing::info!(
+                    step = step.as_str(),
+                    problem,
+                    "membership change failed; retrying"
+                ),
             }
             return false;
         }
@@ -299,12 +303,14 @@ impl ClusterTask {
                         self.platform.console.step(&changed.broker, &changed.what);
                     }
                     Ok(None) => {}
-                    Err(problem) => tracing::warn!(broker, problem, "no transfer or drain"),
+                    Err(problem) => {
+                        tracing::warn!(broker, problem, "cannot transfer leadership or drain")
+                    }
                 }
                 false
             }
             NextStep::Restart { broker, reason } => {
-                let text = format!("is restarted: {}", reason.as_str());
+                let text = format!("restarting: {}", reason.as_str());
                 self.platform.console.step(broker, &text);
                 let disruptions = &self.platform.metrics.disruptions;
                 disruptions.with_label_values(&[reason.as_str()]).inc();
@@ -315,7 +321,7 @@ impl ClusterTask {
         }
     }
 
-    /// Takes a step that evens the load out. Passes at rest are frequent enough for the next one.
+    /// Takes one rebalancing step. The steady-state interval is short enough for the next.
     async fn even_out(&self, admin: &HttpsAdmin, cluster: &ValidatedCluster, found: &Found) {
         let is_settled = found.membership == Step::Aligned && found.rollout.step == NextStep::Done;
         let situation = Situation {
@@ -332,14 +338,14 @@ impl ClusterTask {
 
     fn endpoint(&self, broker: &str) -> Result<BrokerEndpoint, String> {
         let found = self.brokers.endpoint(broker).cloned();
-        found.ok_or_else(|| format!("{broker} is not one of the brokers"))
+        found.ok_or_else(|| format!("unknown broker {broker}"))
     }
 
     fn set_founded(&mut self) {
         let Some(record) = &mut self.record else { return };
         record.founded = true;
         if let Err(error) = record.save(&self.platform.state, &self.scoped_name) {
-            tracing::error!(%error, "that the cluster was founded was not recorded");
+            tracing::error!(%error, "cannot record the cluster's bootstrap");
         }
     }
 

@@ -1,4 +1,4 @@
-//! What must not be forgotten of a cluster: its identity, that it was founded, its ports. IO: one file.
+//! A local cluster's persistent metadata: cluster ID, bootstrap state and ports. IO: one file.
 
 use std::collections::BTreeMap;
 
@@ -17,23 +17,23 @@ pub(crate) struct ClusterRecord {
     /// Issued once.
     #[serde(rename = "clusterID")]
     pub(crate) cluster_id: String,
-    /// Whether the brokers' group was founded.
+    /// Whether the Raft group has been bootstrapped.
     pub(crate) founded: bool,
-    /// How many brokers run, or would if the program did.
+    /// The current number of brokers, preserved across operator restarts.
     pub(crate) replicas: u16,
     /// By broker.
     #[serde(default)]
     pub(crate) ports: BTreeMap<String, BrokerPorts>,
-    /// The memory of its rollouts.
+    /// The rollout history.
     #[serde(default)]
     pub(crate) history: History,
 }
 
 impl ClusterRecord {
-    /// The record of `cluster`; a new one, with a new identity, when there is none.
+    /// Loads the record of `cluster`, or creates one with a new cluster ID.
     ///
     /// # Errors
-    /// It is there and can't be read: a new identity would orphan the brokers' data.
+    /// The record exists but is unreadable. A new ID would orphan the brokers' data.
     pub(crate) fn open(state: &StateDir, cluster: &str, replicas: u16) -> Result<Self, String> {
         let path = state.path(Self::below(cluster));
         let text = match std::fs::read(&path) {
@@ -49,17 +49,17 @@ impl ClusterRecord {
                     history: History::default(),
                 });
             }
-            Err(error) => return Err(format!("{} can't be read: {error}", path.display())),
+            Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
         };
         serde_json::from_slice(&text).map_err(|error| {
             format!(
-                "{} can't be read: {error}; repair it, or remove the state folder to begin anew",
+                "{} is invalid: {error}; repair it, or remove the state directory to start over",
                 path.display()
             )
         })
     }
 
-    /// Writes it.
+    /// Saves the record.
     ///
     /// # Errors
     /// [`StateError::Io`].
@@ -93,6 +93,6 @@ mod tests {
         let state = StateDir::new(dir.path()).unwrap();
         write_private(&dir.path().join("clusters/fleet/cluster.json"), b"{").unwrap();
         let problem = ClusterRecord::open(&state, "fleet", 3).unwrap_err();
-        assert!(problem.contains("cluster.json can't be read"), "{problem}");
+        assert!(problem.contains("cluster.json is invalid"), "{problem}");
     }
 }

@@ -1,4 +1,4 @@
-//! What is said of a cluster after a pass: the object's status, lines at the terminal. IO.
+//! Reports the result of a reconcile in the cluster's status and on the terminal. IO.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -20,10 +20,10 @@ use super::desired::Edit;
 use super::summary::Summary;
 use super::{ClusterTask, now};
 
-/// What passes within this time is not told: an election, a status that is a moment behind.
+/// Problems shorter than this, such as an election or a stale status, are not printed.
 const PASSING: Duration = Duration::from_secs(1);
 
-/// What one pass found.
+/// The observations of one reconcile.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) observed: Vec<Observed>,
@@ -32,26 +32,26 @@ pub(super) struct Found {
     pub(super) rollout: Decision,
 }
 
-/// What was told already, so that it is told once.
+/// Tracks printed messages to avoid repeating them.
 #[derive(Debug, Default)]
 pub(super) struct Told {
     is_ready: bool,
     was_ever_ready: bool,
-    /// Since when it is not Ready though it is told to be.
+    /// When the cluster became unready after it was last reported Ready.
     unready_since: Option<Instant>,
     serving: BTreeSet<String>,
     membership: String,
-    /// Since when the membership planner refuses.
+    /// When the membership planner became blocked.
     refused_since: Option<Instant>,
     halt: String,
     queue_warning: Option<String>,
     objects: BTreeSet<String>,
-    /// Of which compilation those were told.
+    /// The compilation for which object problems were last printed.
     objects_of: u64,
 }
 
 impl ClusterTask {
-    /// Writes what differs and says what is new.
+    /// Writes changed statuses and prints new messages.
     pub(super) async fn report(
         &mut self,
         cluster: &ValidatedCluster,
@@ -103,7 +103,7 @@ impl ClusterTask {
             .find(|condition| condition.type_ == "Ready")
             .map(|condition| condition.message.clone());
         let outlook = self.outlook(cluster);
-        // `put_cluster` tells of a failure itself.
+        // `put_cluster` logs its own errors.
         let _ = self.begin(cluster).report(&mut status, &outlook).await;
         self.statuses.cluster = Some(status);
         self.tell_readiness(cluster, is_ready, problem.as_deref()).await;
@@ -115,7 +115,7 @@ impl ClusterTask {
         match self.platform.store.write(&identity, &self.with_status(Some(status.clone()))) {
             Ok(true) => self.platform.metrics.writes.with_label_values(&["MqttCluster"]).inc(),
             Ok(false) => {}
-            Err(error) => tracing::error!(%error, "the cluster's status was not written"),
+            Err(error) => tracing::error!(%error, "cannot write the cluster's status"),
         }
     }
 
@@ -133,14 +133,14 @@ impl ClusterTask {
         endpoints
     }
 
-    /// The first certificates are one line; later each has its own.
+    /// Prints one line for the initial certificates, and one for each later certificate.
     pub(super) fn tell_issued(&self, issued: &[String]) {
         if self.certificates.authority.is_none() && issued.len() > 1 {
             let count = issued.len();
-            // A restored authority, or one that the user brings, is not among them.
+            // A restored or user-provided CA is not in the list.
             self.say(&match issued[0].starts_with("certificate authority") {
-                true => format!("made a certificate authority and {} certificates", count - 1),
-                false => format!("made {count} certificates with the existing authority"),
+                true => format!("created a certificate authority and {} certificates", count - 1),
+                false => format!("issued {count} certificates from the existing CA"),
             });
         } else {
             issued.iter().for_each(|line| self.say(line));
@@ -194,7 +194,7 @@ impl ClusterTask {
         }
     }
 
-    /// What came of edits, once it is known: for rights when they are enforced, for the cluster when its brokers run with it.
+    /// Reports completed edits: policy edits once enforced, and cluster edits once rolled out.
     fn tell_edits(&mut self, found: &Found, is_enforced: bool) {
         self.tell_objects();
         if self.edits.is_empty() || !is_enforced || !self.told.was_ever_ready {
@@ -211,7 +211,7 @@ impl ClusterTask {
             self.edits = of_cluster;
         } else if !of_cluster.is_empty() && !is_halted {
             let took = human(self.edits_noticed.elapsed());
-            self.say(&format!("{}: in force after {took}", describe(&of_cluster)));
+            self.say(&format!("{}: applied after {took}", describe(&of_cluster)));
         }
         if of_rights.is_empty() {
             return;
@@ -228,7 +228,7 @@ impl ClusterTask {
         ));
     }
 
-    /// Whether an edit is that of a Secret which a problem names.
+    /// Whether an edit concerns a Secret that a problem mentions.
     fn is_refused_secret(&self, edit: &Edit) -> bool {
         if edit.kind != "Secret" {
             return false;
@@ -248,10 +248,10 @@ impl ClusterTask {
         of_users.chain(of_integrations).any(|problem| names_it(problem))
     }
 
-    /// Objects that are not in force as they are written, each once.
+    /// Reports each object that is not fully applied, once.
     fn tell_objects(&mut self) {
         let Some(compiled) = self.rights.driver().compiled() else { return };
-        // Nothing about them is new before they are compiled again.
+        // Their state changes only on recompilation.
         if self.told.objects_of == self.rights.compilations() {
             return;
         }
@@ -260,12 +260,12 @@ impl ClusterTask {
             let credentials = self.rights.credentials.get(name);
             let issue = credentials.and_then(|known| known.problem.as_ref());
             if let Some(problem) = issue.or(facts.problems.first()) {
-                lines.insert(format!("MqttUser {name} is not in force: {problem}"));
+                lines.insert(format!("MqttUser {name} is not applied: {problem}"));
             }
         }
         for (name, facts) in &compiled.acls {
             for problem in facts.problems.iter().filter(|it| it.reason != Propagating) {
-                lines.insert(format!("MqttAcl {name} is not in force: {problem}"));
+                lines.insert(format!("MqttAcl {name} is not applied: {problem}"));
             }
             for conflict in &facts.conflicts {
                 lines.insert(format!("MqttAcl {name}: {conflict}"));
@@ -329,7 +329,7 @@ impl ClusterTask {
     }
 }
 
-/// Edits in words: `MqttAcl pumps changed (acl.yaml)`, or how many.
+/// Describes edits as `MqttAcl pumps changed (acl.yaml)`, or as counts.
 fn describe(edits: &[Edit]) -> String {
     const LISTED_MAX: usize = 3;
     if edits.len() <= LISTED_MAX {

@@ -1,4 +1,4 @@
-//! Revocation on this machine: deleted users' certificates, the copy of the list, and the CRL file. IO.
+//! Revocation in local mode: deleted users' certificates, a copy of the list, and the CRL file. IO.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
 use crate::pass::revocation::{CrlSchedule, certificates_in, is_listed, put_on_list, unlisted_key};
 
-/// The certificates of deleted users that the brokers don't list yet. The file stands in for a finalizer.
+/// Pending revocations of deleted users' certificates. The file replaces a finalizer.
 const PENDING: &str = "revoking.json";
 const CRL: &str = "crl.pem";
 
@@ -27,7 +27,7 @@ impl ClusterTask {
         std::fs::read_to_string(self.revocation_file(CRL)).unwrap_or_default()
     }
 
-    /// The copy of the list. It lies apart from the cluster's folder, which a restore replaces.
+    /// The revocation list's copy, stored outside the cluster directory to survive a restore.
     fn kept_file(&self) -> PathBuf {
         self.platform.state.path(format!("revoked/{}.json", self.scoped_name))
     }
@@ -37,13 +37,13 @@ impl ClusterTask {
         serde_json::from_slice(&json).unwrap_or_default()
     }
 
-    /// All that is known to be revoked, also before the brokers run.
+    /// All known revocations, available even before the brokers start.
     pub(super) fn known_as_revoked(&self) -> Arc<List> {
         let list = Arc::clone(self.revocations.follower.list());
         self.revocations.keeper.complete(list, self.cluster_id(), || self.kept())
     }
 
-    /// Notes the keys of users' revoked certificates, before their Secrets change.
+    /// Records the keys of users' revoked certificates before their Secrets change.
     fn owe_keys(&mut self) {
         let list = self.revocations.follower.list();
         let keys = self.desired.users.iter().filter_map(|user| {
@@ -55,7 +55,7 @@ impl ClusterTask {
         self.revocations.keeper.owe(keys);
     }
 
-    /// Brings the copy and the brokers' list together.
+    /// Synchronises the copy with the brokers' revocation list.
     async fn keep(&mut self, admin: &dyn BrokerAdmin, broker: &BrokerEndpoint) {
         let (version, known) = (self.cluster_id().to_owned(), &mut self.revocations);
         let Some(round) = known.keeper.due(known.follower.list(), &version, now()) else { return };
@@ -65,7 +65,7 @@ impl ClusterTask {
             && let Ok(json) = serde_json::to_vec(&merged)
             && let Err(error) = write_private(&self.kept_file(), &json)
         {
-            self.say(&format!("the revocations are not kept for a restore: {}", chain(&error)));
+            self.say(&format!("cannot save the revocations for a restore: {}", chain(&error)));
             is_stored = false;
         }
         let outcome = round.finish(merged, is_stored, admin, broker).await;
@@ -76,7 +76,7 @@ impl ClusterTask {
         self.record.as_ref().map_or("", |record| &record.cluster_id)
     }
 
-    /// Those of an earlier cluster of this name don't count: a restore may bring their users back.
+    /// Ignores entries from an earlier cluster of this name, whose users may be restored.
     fn pending_revocations(&self) -> Vec<Revocation> {
         let text = std::fs::read(self.revocation_file(PENDING)).unwrap_or_default();
         let pending = serde_json::from_slice::<(String, Vec<Revocation>)>(&text).ok();
@@ -88,7 +88,7 @@ impl ClusterTask {
         data.map(|data| certificates_in(&data, reason)).unwrap_or_default()
     }
 
-    /// Notes the certificates of deleted users, before their Secrets go.
+    /// Records the certificates of deleted users before their Secrets are removed.
     pub(super) fn note_deleted<'a>(&self, users: impl Iterator<Item = &'a str>) {
         let of = |name| self.certificates_of_user(name, Reason::CessationOfOperation);
         let mut all: Vec<Revocation> = users.flat_map(of).collect();
@@ -99,13 +99,13 @@ impl ClusterTask {
         let json = serde_json::to_vec(&(self.cluster_id(), all)).unwrap_or_default();
         if let Err(error) = write_private(&self.revocation_file(PENDING), &json) {
             self.say(&format!(
-                "the certificates of deleted users are not revoked: {}",
+                "cannot revoke the certificates of deleted users: {}",
                 chain(&error)
             ));
         }
     }
 
-    /// Sends the pending revocations, follows the list, and writes the CRL.
+    /// Sends pending revocations, refreshes the revocation list, and writes the CRL.
     pub(super) async fn tend_revocations(&mut self, admin: &dyn BrokerAdmin) {
         let source = self.rights.driver().list_source().cloned();
         if let Some(source) = source
@@ -114,7 +114,7 @@ impl ClusterTask {
             let can_revoke = self.rights.driver().can_revoke();
             let pending = if can_revoke { self.pending_revocations() } else { Vec::new() };
             if !pending.is_empty() && put_on_list(admin, &broker, &pending).await.is_ok() {
-                // If it stays, the next pass revokes them again, which changes nothing.
+                // If removal fails, the next reconcile repeats the revocation, which is idempotent.
                 let _ = std::fs::remove_file(self.revocation_file(PENDING));
             }
             let follower = &mut self.revocations.follower;
@@ -136,7 +136,7 @@ impl ClusterTask {
         let (path, revocation) =
             (self.revocation_file(CRL), &self.desired.cluster.spec.tls.revocation);
         let Some(spec) = revocation.as_ref().and_then(|revocation| revocation.crl.clone()) else {
-            // It would go stale. Usually there is none.
+            // Remove any existing CRL, which would become stale.
             let _ = std::fs::remove_file(&path);
             self.revocations.schedule = CrlSchedule::default();
             return;
@@ -157,7 +157,7 @@ impl ClusterTask {
             Ok(crls)
         });
         if let Err(problem) = &published {
-            self.say(&format!("the CRL was not published: {problem}"));
+            self.say(&format!("cannot publish the CRL: {problem}"));
         }
         self.revocations.schedule.note(input, published.as_ref().ok(), now());
     }

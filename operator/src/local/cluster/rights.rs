@@ -1,4 +1,5 @@
-//! Runs the rights driver with objects from the manifests, and credentials and statuses in the state folder. IO.
+//! Runs the access policy driver in local mode, with objects from the manifests, and credentials
+//! and statuses in the state directory. IO.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use super::desired::{Desired, Statuses};
 use crate::broker_admin::BrokerAdmin;
 use crate::policy_sync::{self, PolicySync, Pushed};
 
-/// The delays between failed pushes. An edit is tried at once.
+/// Backoff for failed pushes. An edit is pushed immediately.
 const PUSH_RETRIES: RetrySchedule = RetrySchedule {
     first: Duration::from_millis(200),
     refused_max: Duration::from_millis(25_600),
@@ -30,18 +31,18 @@ const PUSH_RETRIES: RetrySchedule = RetrySchedule {
     jitter: 0.0,
 };
 
-/// The rights of one cluster.
+/// The access policy state of one cluster.
 #[derive(Debug)]
 pub(super) struct Rights {
     pub(super) credentials: AllCredentials,
     driver: Driver,
     sync: PolicySync,
-    /// Raised by every compilation.
+    /// Incremented by every compilation.
     compilations: u64,
     /// Users and rules that were compiled.
     counts: (usize, usize),
     written_for: Option<Written>,
-    /// The users whose objects were written as they are.
+    /// The user objects as last written.
     written: HashMap<String, Arc<MqttUser>>,
 }
 
@@ -70,7 +71,7 @@ impl Rights {
         &self.driver
     }
 
-    /// Compiles users and rules anew.
+    /// Recompiles users and ACLs.
     pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
         self.driver.declare_revoked(&desired.cluster);
         let present = || desired.users.iter().map(|user| &**user);
@@ -92,7 +93,7 @@ impl Rights {
         self.driver.integrate(wanted);
     }
 
-    /// Notes that the driver wants another policy.
+    /// Records that the desired policy has changed.
     fn note_policy(&mut self) {
         self.driver.mark_behind(policy_sync::now());
         self.compilations += 1;
@@ -105,12 +106,12 @@ impl Rights {
         });
     }
 
-    /// How often they were compiled.
+    /// The number of compilations so far.
     pub(super) fn compilations(&self) -> u64 {
         self.compilations
     }
 
-    /// Sends the records that the leader lacked at its last answer.
+    /// Sends the records that were missing at the leader's last response.
     pub(super) async fn push(
         &mut self,
         cluster: &ValidatedCluster,
@@ -119,7 +120,7 @@ impl Rights {
         brokers: &Brokers,
     ) -> Pushed {
         let survey = brokers.survey();
-        // Without an authority nothing was compiled, and the brokers keep their policy.
+        // Without a CA nothing was compiled, and the brokers keep their policy.
         if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
             self.compile(cluster, desired);
         }
@@ -135,7 +136,7 @@ impl Rights {
         pushed.unwrap_or_default()
     }
 
-    /// Notes the brokers' answers. Returns whether every serving broker enforces the policy.
+    /// Records the brokers' statuses. Returns whether every serving broker enforces the policy.
     pub(super) fn observe(&mut self, brokers: &Brokers) -> bool {
         let now = policy_sync::now();
         let standing = self.driver.observe(&brokers.survey(), now);
@@ -158,7 +159,7 @@ impl Rights {
         }
     }
 
-    /// Has the statuses compared again although no object has changed.
+    /// Forces a status comparison even if no object has changed.
     pub(super) fn forget_written(&mut self) {
         self.written_for = None;
     }
@@ -200,7 +201,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Writes a user with its status, unless nothing of it is new; `is_same`: its object was written like this.
+    /// Writes a user and its status if either changed. `is_same` means the object is unchanged.
     fn user(
         &self,
         user: &Arc<MqttUser>,
@@ -241,7 +242,7 @@ impl Writer<'_> {
             name: metadata.name.clone().unwrap_or_default(),
         };
         if let Err(error) = self.store.write(&identity, object) {
-            tracing::error!(%error, object = %identity, "the object's status was not written");
+            tracing::error!(%error, object = %identity, "cannot write the object's status");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Rollouts on this machine. There is one broker program, so only settings can go back. IO: saves the
-//! record.
+//! Rolling updates in local mode. There is one broker binary, so only settings can be rolled back.
+//! IO: saves the record.
 
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
@@ -10,7 +10,7 @@ use operator_core::rollout::{
 use super::{ClusterTask, now};
 
 impl ClusterTask {
-    /// The cluster's manifest. The broker program stands in for an older version.
+    /// The cluster's manifest, with an older version replaced by the broker binary's.
     pub(super) fn manifest(&self) -> MqttCluster {
         let mut manifest = MqttCluster::clone(&self.desired.cluster);
         if is_at_least(&self.platform.version, &manifest.spec.version) {
@@ -27,7 +27,7 @@ impl ClusterTask {
         kept.filter(is_of_program).cloned().unwrap_or_default()
     }
 
-    /// Accepts a valid manifest. Returns it with the old settings if its own were reverted.
+    /// Accepts a valid manifest. After a rollback, returns it with the previous settings.
     pub(super) fn reverted(&mut self, manifest: &MqttCluster) -> Option<MqttCluster> {
         let mut history = self.history();
         history.accept(&manifest.spec);
@@ -51,24 +51,24 @@ impl ClusterTask {
             return situation.decide(self.history());
         }
         let message = format!(
-            "spec.version is newer than the broker program, which is {available}: set \
-             spec.version to that, or start `local up` with --broker-binary"
+            "spec.version is newer than the broker binary, which is {available}: set spec.version \
+             to that, or start `local up` with --broker-binary"
         );
         let reason = HaltReason::VersionNotAvailable;
         situation.suspend(self.history(), NextStep::Halt { broker: String::new(), reason, message })
     }
 
-    /// Stores a decision's history. Returns whether a revert changes the settings in force.
+    /// Stores a decision's history. Returns whether a rollback changes the active settings.
     pub(super) fn remember(&mut self, decision: &Decision) -> bool {
         let is_changed = self.history().is_reverted() != decision.history.is_reverted();
-        // Fields that were held back may fit the new level.
+        // The new feature level may support fields that were deferred.
         let is_level_new = self.history().proven_level() != decision.history.proven_level();
         self.is_desired_new |= is_level_new && !self.problems.is_empty();
         self.save_history(&decision.history);
         if is_changed {
             self.is_desired_new = true;
             self.edits.retain(|edit| edit.kind != "MqttCluster");
-            self.say("the new settings failed: the previous ones are restored");
+            self.say("the new settings failed: rolling back");
         }
         is_changed
     }
@@ -79,7 +79,7 @@ impl ClusterTask {
         };
         record.history.clone_from(history);
         if let Err(error) = record.save(&self.platform.state, &self.scoped_name) {
-            tracing::error!(%error, "the state of the rollout was not recorded");
+            tracing::error!(%error, "cannot record the rollout state");
         }
     }
 }

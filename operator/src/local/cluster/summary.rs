@@ -1,4 +1,5 @@
-//! What a person needs once a cluster is ready: addresses, files, and lines to paste. Pure but for the paths it asks for.
+//! The summary printed when a cluster is ready: addresses, files and example commands. Pure except
+//! for path lookups.
 
 use std::fmt::Write as _;
 
@@ -17,10 +18,10 @@ use super::configuration::Configured;
 use super::desired::Desired;
 use crate::shell::quoted;
 
-/// Users and brokers that are listed; of more there is a count.
+/// Maximum users and brokers to list. The rest are counted.
 const LISTED_MAX: usize = 8;
 
-/// What the summary is made from.
+/// The inputs of the summary.
 pub(super) struct Summary<'a> {
     pub(super) cluster: &'a ValidatedCluster,
     pub(super) desired: &'a Desired,
@@ -33,7 +34,7 @@ pub(super) struct Summary<'a> {
     pub(super) console: Option<String>,
 }
 
-/// Lines to paste: who publishes what, and who is given it under which filter.
+/// A publisher and a matching subscriber for the example commands.
 struct Pair<'a> {
     publication: (&'a MqttUser, String),
     subscription: Option<(&'a MqttUser, String)>,
@@ -62,7 +63,7 @@ impl Summary<'_> {
         }
         if self.desired.users.len() > LISTED_MAX {
             let more = self.desired.users.len() - LISTED_MAX;
-            let _ = writeln!(text, "  … and {more} more users, each with a folder beside those");
+            let _ = writeln!(text, "  … and {more} more users, in sibling directories");
         }
         let lines = self.lines();
         if !lines.is_empty() {
@@ -73,7 +74,7 @@ impl Summary<'_> {
         }
         let _ = write!(
             text,
-            "\nSave a change in {} and it is enforced; Ctrl-C stops the brokers.",
+            "\nChanges saved in {} are applied automatically; Ctrl-C stops the brokers.",
             self.manifests
         );
         text
@@ -104,7 +105,7 @@ impl Summary<'_> {
         }
     }
 
-    /// A subscriber and a publisher that may do what they do, checked against the policy itself.
+    /// Example subscribe and publish commands that the policy allows.
     fn lines(&self) -> Vec<String> {
         let records = self.compiled.records.records().map(|record| (**record).clone());
         let Ok(policy) = Policy::from_records(records) else { return Vec::new() };
@@ -133,7 +134,7 @@ impl Summary<'_> {
         lines
     }
 
-    /// A request has no client identifier, so its user must not be bound to one.
+    /// An HTTP request has no client ID, so its user must not be restricted to one.
     fn http_line(&self, policy: &Policy) -> Option<String> {
         let listener = self.listener(true)?;
         let (user, topic) = self.publications(policy).into_iter().find(|(user, _)| {
@@ -152,7 +153,7 @@ impl Summary<'_> {
         Some(format!("curl{ca} {login} -d hello {}", quoted(url.as_str())))
     }
 
-    /// Somebody who publishes, and somebody, rather else, who is given it.
+    /// Picks a publisher and a subscriber, preferably different users.
     fn pair(&self, policy: &Policy) -> Option<Pair<'_>> {
         let mut pairs = self.publications(policy).into_iter().map(|publication| {
             let (publisher, topic) = &publication;
@@ -171,7 +172,7 @@ impl Summary<'_> {
         }
     }
 
-    /// The first listener for HTTP or for MQTT, by preference an encrypted one.
+    /// The first HTTP or MQTT listener, preferring TLS.
     fn listener(&self, is_http: bool) -> Option<&Listener> {
         let all = self.cluster.listeners.iter().filter(|one| one.protocol.is_http() == is_http);
         all.min_by_key(|one| !one.protocol.is_tls())
@@ -183,7 +184,7 @@ impl Summary<'_> {
         broker.and_then(|broker| broker.ports.listeners.get(&listener.name)).copied().unwrap_or(0)
     }
 
-    /// The options of curl and of Mosquitto's clients differ in what stands `between` name and password.
+    /// `between` separates username and password, and differs for curl and Mosquitto's clients.
     fn login(&self, user: &MqttUser, between: &str) -> String {
         let folder = self.folder(&user.secret_name());
         let client_id =
@@ -224,7 +225,7 @@ impl Summary<'_> {
         users.into_iter().filter_map(|user| Some((user, of(user)?))).collect()
     }
 
-    /// A user, rather another one than `publisher`, and a filter under which it is given what is published to `topic`.
+    /// Finds a user, preferably not `publisher`, and a filter that receives `topic`.
     fn subscription(
         &self,
         policy: &Policy,
@@ -250,7 +251,7 @@ impl Summary<'_> {
         })
     }
 
-    /// Users whose lines can be pasted: the first ones that are not suspended.
+    /// The candidates for example commands: the first users that are not suspended.
     fn users(&self) -> impl Iterator<Item = &MqttUser> {
         self.desired.users.iter().map(|user| &**user).filter(|user| !user.spec.suspended).take(100)
     }
@@ -264,7 +265,7 @@ impl Summary<'_> {
     }
 }
 
-/// The client id that a user must take, if it may not take any.
+/// The client ID to use, if the user's client IDs are restricted.
 fn client_id(user: &MqttUser) -> Option<String> {
     user.spec.client_ids.first().map(|pattern| match pattern.strip_suffix('*') {
         Some(prefix) => format!("{prefix}1"),

@@ -1,4 +1,4 @@
-//! What is printed for a cluster that is ready.
+//! Tests of the summary printed for a ready cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,10 +9,10 @@ use crate::args::DownArgs;
 
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Stops what runs; that nothing does is no error.
+/// Stops the operator. Succeeds if it is not running.
 ///
 /// # Errors
-/// The state folder can't be written to.
+/// The state directory is not writable.
 pub(in super::super) async fn down(args: &DownArgs) -> anyhow::Result<ExitCode> {
     let state = StateDir::new(&args.state.state)?;
     if !state.is_running() {
@@ -24,7 +24,8 @@ pub(in super::super) async fn down(args: &DownArgs) -> anyhow::Result<ExitCode> 
     while state.is_running() {
         if started.elapsed() >= args.wait {
             write_out(&format!(
-                "it has not stopped within {}; look at what `local up` prints, or wait on with --wait\n",
+                "the operator has not stopped within {}; check the output of `local up`, or \
+                 increase --wait\n",
                 human(args.wait)
             ));
             return Ok(ExitCode::FAILURE);

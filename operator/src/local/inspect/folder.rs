@@ -1,4 +1,4 @@
-//! The state folder as `mqtt-operator ctl` reads it. IO.
+//! Read access to the state directory for `mqtt-operator ctl`. IO.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use super::super::manifest::scoped;
 use super::super::state::StateDir;
 use super::super::store::{Store, entries};
 
-/// A state folder that an operator uses, or has used.
+/// The state directory of a running or stopped operator.
 #[derive(Debug, Clone)]
 pub(crate) struct StateFolder(pub(super) StateDir);
 
@@ -25,12 +25,12 @@ impl StateFolder {
         self.0.path("")
     }
 
-    /// A sentence that says that nothing runs, if that is so.
+    /// Returns an error message if the operator is not running.
     pub(crate) fn stopped(&self) -> Option<String> {
         (!self.0.is_running()).then(|| self.0.nothing_runs())
     }
 
-    /// The manifests that the operator refuses, in words.
+    /// The errors of rejected manifests.
     pub(crate) fn refusals(&self) -> Vec<String> {
         self.0.refusals()
     }

@@ -22,10 +22,10 @@ struct Found {
     object: Value,
 }
 
-/// Prints what was asked for.
+/// Prints the requested objects.
 ///
 /// # Errors
-/// There is no such kind or object, or the state folder is not there.
+/// The kind, the object or the state directory does not exist.
 pub(in super::super) fn get(args: &GetArgs) -> anyhow::Result<ExitCode> {
     let state = StateDir::new(&args.state.state)?;
     ensure!(state.path("lock").exists(), "{}", state.nothing_runs());
@@ -39,7 +39,9 @@ pub(in super::super) fn get(args: &GetArgs) -> anyhow::Result<ExitCode> {
         ensure!(!found.is_empty(), "{} {name:?} not found", kinds[0].plural());
     }
     if !state.is_running() {
-        eprintln_note(&format!("nothing runs with state {state} now; this is how it was left"));
+        eprintln_note(&format!(
+            "no operator is running with state {state}; showing the last known status"
+        ));
     }
     write_out(&printed(args, &kinds, &found)?);
     Ok(ExitCode::SUCCESS)
@@ -56,7 +58,7 @@ fn is_asked_for(args: &GetArgs, found: &Found) -> bool {
         && args.namespace.as_deref().is_none_or(|wanted| namespace == Some(wanted))
 }
 
-/// The kinds that a word such as `mqu,mqa` means.
+/// Parses a list of kinds such as `mqu,mqa`.
 fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
     let Some(text) = text else {
         return Ok(Kind::all().filter(|kind| kind.api().is_some()).collect());
@@ -72,7 +74,7 @@ fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
             found.with_context(|| {
                 let all = KINDS.iter().map(|it| format!("{} ({})", it.resource.plural, it.short));
                 let all = all.collect::<Vec<_>>().join(", ");
-                format!("there is no kind {word:?} here: {all} and secrets are")
+                format!("unknown kind {word:?}: supported kinds are {all} and secrets")
             })
         })
         .collect()
@@ -91,7 +93,7 @@ fn objects(state: &StateDir, kind: Kind) -> Vec<Found> {
         .collect()
 }
 
-/// Secrets that were made.
+/// The generated Secrets.
 fn secrets(state: &StateDir) -> Vec<Found> {
     let store = Store::new(state);
     let names = store.secret_names().into_iter();
@@ -125,15 +127,15 @@ fn printed(args: &GetArgs, kinds: &[Kind], found: &[Found]) -> anyhow::Result<St
     };
     Ok(match args.output {
         OutputFormat::Json => {
-            format!("{}\n", serde_json::to_string_pretty(&document()).context("write JSON")?)
+            format!("{}\n", serde_json::to_string_pretty(&document()).context("cannot write JSON")?)
         }
-        OutputFormat::Yaml => serde_saphyr::to_string(&document()).context("write YAML")?,
+        OutputFormat::Yaml => serde_saphyr::to_string(&document()).context("cannot write YAML")?,
         OutputFormat::Name => found.iter().map(|found| format!("{}\n", full_name(found))).collect(),
         OutputFormat::Table | OutputFormat::Wide => tables(args, kinds, found),
     })
 }
 
-/// A table for each kind; with several kinds, names say which.
+/// One table per kind. With several kinds, names are prefixed with the kind.
 fn tables(args: &GetArgs, kinds: &[Kind], found: &[Found]) -> String {
     let mut tables = Vec::new();
     for kind in kinds {

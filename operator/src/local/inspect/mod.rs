@@ -1,4 +1,5 @@
-//! `mqtt-operator local get | status | down`: looks at what an operator on the same state folder does. IO: reads the folder.
+//! `mqtt-operator local get | status | down`: inspect or stop a local operator. IO: reads the state
+//! directory.
 
 mod down;
 mod folder;

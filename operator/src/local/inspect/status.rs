@@ -1,4 +1,4 @@
-//! `mqtt-operator local status`: whether everything is Ready, and what is missing otherwise. IO.
+//! `mqtt-operator local status`: checks whether all objects are Ready, and lists problems. IO.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -12,13 +12,13 @@ use super::super::store::Store;
 use crate::args::StatusArgs;
 
 const LOOK: Duration = Duration::from_millis(100);
-/// Lines of what is missing that are printed.
+/// Maximum number of problems to print.
 const LINES_MAX: usize = 20;
 
-/// Says whether everything is Ready; with `--wait` as soon as it is.
+/// Reports whether all objects are Ready, polling if `--wait` is set.
 ///
 /// # Errors
-/// The state folder can't be found.
+/// The state directory cannot be found.
 pub(in super::super) async fn status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let state = StateDir::new(&args.state.state)?;
     let deadline = Instant::now() + args.wait.unwrap_or_default();
@@ -40,18 +40,18 @@ pub(in super::super) async fn status(args: &StatusArgs) -> anyhow::Result<ExitCo
             }
             return Ok(ExitCode::FAILURE);
         }
-        // Looking at many objects takes its time; the operator shall have most of it.
+        // Reading many objects is slow, so leave most of the CPU time to the operator.
         tokio::time::sleep(LOOK.max(looked.elapsed() * 4)).await;
     }
 }
 
-/// What is Ready, in words; or what is missing, in words.
+/// Returns a summary if all objects are Ready, or else the problems.
 fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     if !state.is_running() {
         return Err(vec![state.nothing_runs()]);
     }
     let session = state.session().filter(|session| session.is_started);
-    let Some(session) = session else { return Err(vec!["it is starting".to_owned()]) };
+    let Some(session) = session else { return Err(vec!["the operator is starting".to_owned()]) };
     let mut missing: Vec<String> = session
         .complaints
         .iter()
@@ -72,7 +72,7 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
         }
     }
     if objects.is_empty() {
-        missing.push(format!("{} holds no objects", session.manifests));
+        missing.push(format!("{} contains no objects", session.manifests));
     }
     if missing.is_empty() {
         Ok(format!("all {} are Ready{}", counted(&objects), budgets(&objects)))
@@ -81,7 +81,7 @@ fn missing(state: &StateDir) -> Result<String, Vec<String>> {
     }
 }
 
-/// One more line for each cluster, with the end of its operator-down budget.
+/// One line per cluster, stating how long its certificates last without the operator.
 fn budgets(objects: &Objects) -> String {
     let lines = objects.iter().filter_map(|(identity, stored)| {
         let ManifestObject::Cluster(cluster) = &stored.object else { return None };
@@ -116,10 +116,10 @@ fn not_ready(identity: &Identity, object: &ManifestObject) -> Option<String> {
     let ready = conditions.iter().find(|condition| condition.type_ == "Ready");
     match ready {
         Some(ready) if ready.observed_generation != generation => {
-            Some(format!("{identity}: its newest edit was not looked at yet"))
+            Some(format!("{identity}: the latest edit has not been reconciled yet"))
         }
         Some(ready) if ready.status == "True" => None,
         Some(ready) => Some(format!("{identity}: {}: {}", ready.reason, ready.message)),
-        None => Some(format!("{identity}: it was not looked at yet")),
+        None => Some(format!("{identity}: not reconciled yet")),
     }
 }

@@ -1,4 +1,4 @@
-//! Objects in columns, as their definitions describe them: the columns that kubectl prints. Pure.
+//! Formats objects as tables from their CRD printer columns, as kubectl does. Pure.
 
 use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceColumnDefinition as Column;
@@ -32,7 +32,7 @@ pub(super) fn row(name: String, object: &Value, columns: &[Column], now: Timesta
     std::iter::once(name).chain(columns.iter().map(cell)).collect()
 }
 
-/// Rows below their heads, in columns three blanks apart.
+/// Formats headers and rows, with three spaces between columns.
 pub(crate) fn text(heads: &[String], rows: &[Vec<String>]) -> String {
     let all = || std::iter::once(heads).chain(rows.iter().map(Vec::as_slice));
     let width =
@@ -48,7 +48,7 @@ pub(crate) fn text(heads: &[String], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// The value that a printer column's path leads to: fields, and one list item by a field's value.
+/// Evaluates a printer column's JSONPath. Supports fields and an equality filter on lists.
 fn find(object: &Value, path: &str) -> Option<Value> {
     let mut value = object;
     let mut rest = path;
@@ -69,7 +69,6 @@ fn find(object: &Value, path: &str) -> Option<Value> {
     Some(value.clone()).filter(|value| !value.is_null())
 }
 
-/// How long ago.
 fn age(since: &Value, now: Timestamp) -> String {
     let Some(since) = since.as_str().and_then(|text| text.parse::<Timestamp>().ok()) else {
         return "<invalid>".to_owned();
@@ -77,7 +76,7 @@ fn age(since: &Value, now: Timestamp) -> String {
     span(now.duration_since(since).as_secs().max(0).unsigned_abs())
 }
 
-/// Seconds as kubectl says them: `45s`, `12m`, `5h`, `3d`.
+/// Formats seconds as kubectl does: `45s`, `12m`, `5h`, `3d`.
 pub(crate) fn span(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds}s"),

@@ -1,18 +1,18 @@
-//! Bounds what the aliases of one file expand to. Pure.
+//! Limits YAML alias expansion per file. Pure.
 //!
-//! The library's limits hold for each document, and a file may have thousands of them.
+//! The parser's limits apply per document, and a file may have thousands of documents.
 
 use serde_json::Value;
 
-/// The documents of a file that may expand to more than their length suggests.
+/// Maximum documents per file with disproportionate alias expansion.
 const LARGE_MAX: usize = 8;
 
-/// The large documents that a file has had so far.
+/// Counts a file's documents with large expansions.
 #[derive(Default)]
 pub(super) struct Anchors(usize);
 
 impl Anchors {
-    /// Says whether a document may be read. The error is a message for its author.
+    /// Checks whether a document may be parsed. The error is a user-facing message.
     pub(super) fn admit(&mut self, text: &str) -> Result<(), String> {
         if !text.contains('&') || !text.contains('*') {
             return Ok(());
@@ -30,8 +30,8 @@ impl Anchors {
             return Ok(());
         }
         Err(format!(
-            "{}; more than {LARGE_MAX} documents of this file are broken or have aliases that repeat \
-             much: mend them, or split the file",
+            "{}; more than {LARGE_MAX} documents in this file are invalid or have large alias \
+             expansions: fix them, or split the file",
             super::document::reason(&error)
         ))
     }

@@ -1,4 +1,4 @@
-//! One document to one object, or to the words that say why not. Pure.
+//! Parses and validates one YAML document as an object. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,19 +14,19 @@ use serde_json::Value;
 use super::object::{Identity, Kind, ManifestObject};
 use super::{ignored, located};
 
-/// The strict reading of YAML that manifests get: duplicate keys are errors.
+/// Strict YAML options for manifests: duplicate keys are errors.
 pub(super) fn options() -> serde_saphyr::Options {
     serde_saphyr::options! { with_snippet: false, legacy_octal_numbers: false }
 }
 
-/// What became of one document.
+/// The result of parsing one document.
 #[derive(Debug, Clone)]
 pub(crate) enum Outcome {
     /// An object, and notes about it.
     Accepted { identity: Identity, object: ManifestObject, notes: Vec<(Option<usize>, String)> },
-    /// None: lines (within the document) and what to change. The identity where it could be told.
+    /// Errors with their lines within the document, and the object's identity if known.
     Refused { identity: Option<Identity>, problems: Vec<(Option<usize>, String)> },
-    /// Of a kind that has no meaning here.
+    /// A kind that local mode does not support.
     Skipped { message: String },
 }
 
@@ -89,10 +89,10 @@ fn not_yaml(error: &serde_saphyr::Error) -> Outcome {
 pub(super) fn reason(error: &serde_saphyr::Error) -> String {
     let text = error.without_snippet().render_with_formatter(&serde_saphyr::UserMessageFormatter);
     let text = broker_redact::parser_message(&text);
-    format!("no YAML that can be read: {}", text.lines().next().unwrap_or_default())
+    format!("invalid YAML: {}", text.lines().next().unwrap_or_default())
 }
 
-/// Kind, namespace and name, or what to say when they can't be told.
+/// Extracts the kind, namespace and name.
 fn identity(value: &Value, text: &str) -> Result<Identity, Box<Outcome>> {
     let refuse = |path: &str, message: String| {
         let problems = vec![(located::line_of(text, path), message)];
@@ -103,35 +103,35 @@ fn identity(value: &Value, text: &str) -> Result<Identity, Box<Outcome>> {
         return Err(refuse("", message));
     };
     if kind == "List" {
-        // One that is right was taken apart before. What was in force stays.
+        // Valid Lists were already expanded. The applied objects are kept.
         return Err(match value["items"].is_array() {
             true => refuse("apiVersion", "apiVersion of a List must be v1".to_owned()),
             false => refuse(
                 "items",
-                "items must hold the objects of a List, and be [] where there are none".to_owned(),
+                "items of a List must be an array of objects, or [] if empty".to_owned(),
             ),
         });
     }
     let Some(kind) = Kind::all().find(|known| known.as_str() == kind) else {
         let message = match Kind::all().find(|known| known.as_str().eq_ignore_ascii_case(kind)) {
             Some(near) => {
-                let message = format!("kind {kind} is not known: write {}", near.as_str());
+                let message = format!("unknown kind {kind}: use {}", near.as_str());
                 return Err(refuse("kind", message));
             }
-            // A slip, and no object of somebody else's: what was in force stays.
+            // A typo in our own API group, so the applied objects are kept.
             None if is_ours(value) => {
-                let message = format!("kind {kind} is not known: write one of {}", kinds::names());
+                let message = format!("unknown kind {kind}: use one of {}", kinds::names());
                 return Err(refuse("kind", message));
             }
             None => format!(
-                "kind {kind} has no meaning here: {}, Secret and ConfigMap have",
+                "kind {kind} is ignored: local mode supports {}, Secret and ConfigMap",
                 kinds::names()
             ),
         };
         return Err(Box::new(Outcome::Skipped { message }));
     };
     let Some(name) = value["metadata"]["name"].as_str().filter(|name| is_object_name(name)) else {
-        let message = "metadata.name must be a name of lower-case letters, digits, - and .";
+        let message = "metadata.name must be lower-case letters, digits, - and .";
         return Err(refuse("metadata.name", message.to_owned()));
     };
     let namespace = value["metadata"]["namespace"].as_str().unwrap_or("default");
@@ -175,10 +175,7 @@ fn notes(identity: &Identity, value: &Value, text: &str) -> Vec<(Option<usize>, 
     let fields = ignored::fields(value);
     let Some(first) = fields.first() else { return Vec::new() };
     let line = located::line_of(text, first.split('[').next().unwrap_or(first));
-    vec![(
-        line,
-        format!("{} mean nothing without Kubernetes and are left aside", fields.join(", ")),
-    )]
+    vec![(line, format!("{}: ignored without Kubernetes", fields.join(", ")))]
 }
 
 fn prepare(metadata: &mut ObjectMeta, identity: &Identity, source: &str) {
@@ -194,7 +191,7 @@ fn prepare(metadata: &mut ObjectMeta, identity: &Identity, source: &str) {
     *metadata = kept;
 }
 
-/// The object as the API server would have stored it, for rules that compare with it.
+/// The object as the API server would store it, for transition rules.
 fn json_of(object: &ManifestObject) -> Option<Value> {
     match object {
         ManifestObject::Cluster(object) => serde_json::to_value(&**object).ok(),

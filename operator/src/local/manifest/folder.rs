@@ -1,4 +1,4 @@
-//! The folder of manifests: read again when something changed, and only what changed. IO: reads files.
+//! Loads manifests incrementally, reparsing only those that changed. IO: reads files.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -13,10 +13,10 @@ use super::object::{Identity, Kind, ManifestObject, Objects, Stored};
 use super::patience::Patience;
 use super::{Complaint, Inputs, list, split};
 
-/// Largest file that is read, in bytes: 100,000 users of 300 bytes.
+/// Maximum file size, enough for 100,000 users of 300 bytes each.
 pub(super) const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// A folder of manifests and what was read of it before.
+/// The manifest loader and its cache.
 #[derive(Debug)]
 pub(crate) struct Folder {
     inputs: Inputs,
@@ -25,17 +25,17 @@ pub(crate) struct Folder {
     files: BTreeMap<String, File>,
     /// The names of all files that this process has seen.
     listed: HashSet<String>,
-    /// Objects that are in no file any more.
+    /// Objects that no longer appear in any file.
     missing: Patience<Identity>,
-    /// Files that end in the middle of a line, as those do that are being written.
+    /// Files that end mid-line, and so may still be being written.
     cut: Patience<String>,
-    /// Whether it was read before: what was deleted while nobody looked is gone.
+    /// Whether this process has read the manifests before. Earlier deletions get no grace period.
     is_read: bool,
-    /// Whether an earlier process read it: with a user that was deleted since go its password and its key.
+    /// Whether an earlier process read these manifests. Users deleted since lose their credentials.
     was_read: bool,
 }
 
-/// What a file was when it was read.
+/// A cached file.
 #[derive(Debug)]
 struct File {
     stamp: Option<(SystemTime, u64)>,
@@ -51,14 +51,15 @@ struct Read {
     outcome: Outcome,
 }
 
-/// What the folder says now.
+/// The result of loading the manifests.
 #[derive(Debug)]
 pub(crate) struct Reading {
-    /// What is in force: what was accepted, and what was before where the newest is refused.
+    /// The applied objects. A rejected object keeps its previous version.
     pub(crate) objects: Objects,
-    /// What was refused, and notes.
+    /// Errors and notes.
     pub(crate) complaints: Vec<Complaint>,
-    /// Whether something is missing and not yet believed to be deleted: read again after [`super::BELIEVED_AFTER`].
+    /// Whether a deletion is still in its grace period. If so, reload after
+    /// [`super::BELIEVED_AFTER`].
     pub(crate) is_doubtful: bool,
 }
 
@@ -76,7 +77,7 @@ impl Folder {
         }
     }
 
-    /// The same folder, of which an earlier process left what was in force.
+    /// Marks these manifests as the source of the objects that an earlier process stored.
     pub(crate) fn read_before(self) -> Self {
         Self { was_read: true, ..self }
     }
@@ -105,9 +106,11 @@ impl Folder {
         }
         let is_too_large = stamp.is_some_and(|(_, bytes)| bytes > FILE_BYTES_MAX);
         let text = match std::fs::read_to_string(path) {
-            _ if is_too_large => Err(format!("it has more than {FILE_BYTES_MAX} bytes: split it")),
+            _ if is_too_large => {
+                Err(format!("the file has more than {FILE_BYTES_MAX} bytes: split it"))
+            }
             Ok(text) => Ok(text),
-            Err(error) => Err(format!("it can't be read: {error}")),
+            Err(error) => Err(format!("cannot read the file: {error}")),
         };
         // Some editors remove a file before they write its replacement.
         let is_cut = text
@@ -146,7 +149,7 @@ impl Folder {
             if let Err(problem) = anchors.admit(document.text) {
                 let outcome = Outcome::Refused { identity: None, problems: vec![(None, problem)] };
                 all.push(Read { hash: 0, lines_before: document.lines_before, outcome });
-                // The rest is not read, and what this file had in force stays.
+                // Skip the rest, and keep this file's applied objects.
                 break;
             }
             match list::items(document.text) {
@@ -179,7 +182,7 @@ impl Folder {
         text.hash(&mut hasher);
         let hash = hasher.finish();
         let unchanged = known.get(&hash).map(|read| &read.outcome);
-        // What was refused may have been refused because of what was in force.
+        // A rejection may depend on the previously applied version, so it is not cached.
         let outcome = match unchanged {
             Some(outcome @ (Outcome::Accepted { .. } | Outcome::Skipped { .. })) => outcome.clone(),
             _ => document::read(text, name, |identity| {
@@ -189,13 +192,13 @@ impl Folder {
         Read { hash, lines_before, outcome }
     }
 
-    /// Puts the files' documents together, with what was in force in the place of what is refused.
+    /// Merges the documents of all files, keeping the applied version of rejected objects.
     fn assemble(&mut self, before: &Objects, now: Timestamp) -> Reading {
         let mut reading =
             Reading { objects: Objects::new(), complaints: Vec::new(), is_doubtful: false };
         for (directory, error) in &self.unreadable {
             let (name, problem) =
-                (directory.to_string_lossy(), format!("it can't be read: {error}"));
+                (directory.to_string_lossy(), format!("cannot read the directory: {error}"));
             reading.complaints.push(complaint(&name, None, None, "", &problem, true));
         }
         let mut kept_files: Vec<String> = Vec::new();
@@ -242,7 +245,7 @@ impl Folder {
     }
 }
 
-/// Whether an object is a user or has a queue, and its cluster is there. Its deletion loses data.
+/// Whether deleting an object loses data: it is a user or has a queue, and its cluster exists.
 fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool {
     let has_data = identity.kind == Kind::User
         || matches!(&stored.object, ManifestObject::Declared(it) if it.traits().has_queue);
@@ -253,7 +256,8 @@ fn has_cluster(objects: &Objects, identity: &Identity, stored: &Stored) -> bool 
     objects.contains_key(&Identity { kind: Kind::Cluster, namespace, name })
 }
 
-/// Takes one document in. `false`: which object it was meant to be can't be told, so all of its file's must be kept.
+/// Adds one document. Returns false if its object cannot be identified, in which case all of the
+/// file's objects must be kept.
 fn take(
     read: &mut Read,
     name: &str,
@@ -283,7 +287,7 @@ fn take(
             let subject = identity.to_string();
             if let Some(first) = reading.objects.get(identity) {
                 let message = format!(
-                    "{} has one already, which is in force: rename one or remove one",
+                    "already defined in {}, which takes precedence: rename or remove one",
                     first.source
                 );
                 reading.complaints.push(complaint(

@@ -1,4 +1,4 @@
-//! Folders as people leave them: edits, mistakes, moves.
+//! Tests of manifest loading with edited, invalid and moved files.
 
 use std::path::Path;
 
@@ -138,7 +138,7 @@ fn a_file_that_is_no_yaml_keeps_its_objects_and_stops_no_other() {
     assert_eq!(reading.objects.len(), 2);
     assert_eq!(desk.generation(Kind::User, "b"), Some(2));
     let told = told(&reading);
-    assert!(told[0].starts_with("a.yaml:") && told[0].contains("no YAML"), "{told:?}");
+    assert!(told[0].starts_with("a.yaml:") && told[0].contains("invalid YAML"), "{told:?}");
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_bad_document_does_not_stop_its_neighbours() {
     assert_eq!(reading.objects.len(), 2);
     let told = told(&reading);
     assert!(told[0].starts_with("users.yaml:"), "{told:?}");
-    assert!(told[0].contains("(document 2): metadata.name must be a name of"), "{told:?}");
+    assert!(told[0].contains("(document 2): metadata.name must be lower-case"), "{told:?}");
 }
 
 #[test]
@@ -247,8 +247,8 @@ fn a_list_that_is_none_says_what_to_change_and_deletes_nothing() {
     let mut desk = Desk::new(&[("a.yaml", &user("a", ""))]);
     desk.read();
     let wrong = [
-        ("apiVersion: v1\nkind: List\n", "a.yaml:1: items must hold the objects of a List"),
-        ("apiVersion: v1\nkind: List\nitems:\n", "a.yaml:3: items must hold the objects of a List"),
+        ("apiVersion: v1\nkind: List\n", "a.yaml:1: items of a List must be an array"),
+        ("apiVersion: v1\nkind: List\nitems:\n", "a.yaml:3: items of a List must be an array"),
         ("kind: List\nitems: []\n", "a.yaml:1: apiVersion of a List must be v1"),
     ];
     for (text, message) in wrong {
@@ -293,7 +293,7 @@ fn a_link_that_leads_nowhere_for_a_while_deletes_nothing() {
     let reading = desk.read();
     assert_eq!(reading.objects.len(), 2);
     let told = told(&reading);
-    assert!(told[0].starts_with("users.yaml") && told[0].contains("can't be read"), "{told:?}");
+    assert!(told[0].starts_with("users.yaml") && told[0].contains("cannot read"), "{told:?}");
     desk.write("away.txt", &user("b", ""));
     assert_eq!(desk.generation(Kind::User, "a"), Some(1));
     let reading = desk.read_patiently();
@@ -312,7 +312,7 @@ fn of_two_objects_with_one_name_the_first_is_in_force() {
         Desk::new(&[("a.yaml", &user("a", "")), ("b.yaml", &user("a", "  suspended: true\n"))]);
     let told = told(&desk.read());
     assert!(
-        told[0].starts_with("b.yaml") && told[0].contains("a.yaml has one already"),
+        told[0].starts_with("b.yaml") && told[0].contains("already defined in a.yaml"),
         "{told:?}"
     );
 }
@@ -326,9 +326,9 @@ fn unknown_kinds_are_noted_and_near_misses_corrected() {
     ]);
     let reading = desk.read();
     let told = told(&reading);
-    assert!(told[0].contains("kind Service has no meaning here"), "{told:?}");
+    assert!(told[0].contains("kind Service is ignored"), "{told:?}");
     assert!(!reading.complaints[0].is_refusal);
-    assert!(told[1].contains("write MqttUser"), "{told:?}");
+    assert!(told[1].contains("use MqttUser"), "{told:?}");
     assert!(told[2].contains("apiVersion must be mqtt.dunlin.io/v1alpha1"), "{told:?}");
 }
 
@@ -340,7 +340,7 @@ fn a_misspelt_kind_of_ours_deletes_nothing() {
     let reading = desk.read_patiently();
     assert_eq!(reading.objects.len(), 1);
     assert!(reading.complaints[0].is_refusal, "{:?}", told(&reading));
-    assert!(told(&reading)[0].contains("kind MqttUsr is not known"), "{:?}", told(&reading));
+    assert!(told(&reading)[0].contains("unknown kind MqttUsr"), "{:?}", told(&reading));
 }
 
 #[test]
@@ -352,10 +352,7 @@ fn fields_that_mean_nothing_here_are_said_in_one_line() {
     assert_eq!(reading.objects.len(), 1);
     let told = told(&reading);
     assert_eq!(told.len(), 1);
-    assert!(
-        told[0].contains("spec.image, spec.resources mean nothing without Kubernetes"),
-        "{told:?}"
-    );
+    assert!(told[0].contains("spec.image, spec.resources: ignored without Kubernetes"), "{told:?}");
 }
 
 #[test]

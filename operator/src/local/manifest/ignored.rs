@@ -1,8 +1,8 @@
-//! Fields that mean nothing without Kubernetes: accepted, with one line that says so. Pure.
+//! Detects Kubernetes-only fields, which local mode ignores with a note. Pure.
 
 use serde_json::Value;
 
-/// Fields of an MqttCluster or an MqttUser that have no meaning here.
+/// MqttCluster and MqttUser fields that local mode ignores.
 const CLUSTER_FIELDS: [&str; 16] = [
     "image",
     "resources",
@@ -22,14 +22,14 @@ const CLUSTER_FIELDS: [&str; 16] = [
     "podTemplate",
 ];
 
-/// The same in the items of lists: the list, and the field of an item.
+/// Ignored fields of list items, as (list, field).
 const LIST_FIELDS: [(&str, &str); 3] = [
     ("listeners", "service"),
     ("tls.serverCertificates", "issuerRef"),
     ("authentication", "certificates.issuerRef"),
 ];
 
-/// The fields of a manifest, as it was written, that are accepted and have no effect here.
+/// Returns the ignored fields that a manifest sets.
 pub(super) fn fields(manifest: &Value) -> Vec<String> {
     let spec = &manifest["spec"];
     let mut found: Vec<String> = CLUSTER_FIELDS

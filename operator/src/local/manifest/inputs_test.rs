@@ -1,4 +1,4 @@
-//! Files and directories as values of `-f`.
+//! Tests of files and directories as values of `-f`.
 
 use super::folder::Reading;
 use super::folder_test::{Desk, reader, told, user};

@@ -1,13 +1,13 @@
-//! `kind: List`, as `kubectl get -o yaml` prints several objects: each item is a document of its own. Pure.
+//! Expands `kind: List`, as printed by `kubectl get -o yaml`, into separate documents. Pure.
 
 use serde_json::Value;
 
 use super::{document, located};
 
-/// The items of a document that is a list, each as JSON text with the line that it begins on within the document; `None` when it is
-/// none, or can't be read.
+/// Returns each List item as JSON, with its first line within the document. `None` if the document
+/// is not a valid List.
 pub(super) fn items(text: &str) -> Option<Vec<(String, usize)>> {
-    // Most documents are no list and need not be read twice.
+    // Avoid parsing ordinary documents twice.
     if !text.contains("List") || !text.contains("items") {
         return None;
     }

@@ -1,11 +1,11 @@
-//! Where a field stands: from a path such as `spec.rules[0].effect` to a line. Pure.
+//! Maps a field path such as `spec.rules[0].effect` to a line number. Pure.
 
 use std::collections::BTreeMap;
 
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
-/// A document that is read once for the lines of many fields.
+/// A document parsed once for many line lookups.
 pub(super) struct Lines(Option<Spanned<Node>>);
 
 impl Lines {
@@ -13,8 +13,7 @@ impl Lines {
         Self(serde_saphyr::from_str_with_options(text, super::document::options()).ok())
     }
 
-    /// The line on which the value of `path` begins, counted from 1; that of the nearest thing around it when the path itself is
-    /// not there.
+    /// The 1-based line of the value at `path`, or of its nearest existing ancestor.
     pub(super) fn at(&self, path: &str) -> Option<usize> {
         let mut node = self.0.as_ref()?;
         for part in parts(path) {
@@ -30,7 +29,7 @@ impl Lines {
     }
 }
 
-/// The same for one field.
+/// Looks up the line of a single field.
 pub(super) fn line_of(text: &str, path: &str) -> Option<usize> {
     Lines::of(text).at(path)
 }
@@ -49,7 +48,7 @@ fn parts(path: &str) -> impl Iterator<Item = Part<'_>> {
     })
 }
 
-/// The shape of a document with places; scalars are of no interest.
+/// A document's structure with positions, without scalar values.
 enum Node {
     Scalar,
     Seq(Vec<Spanned<Node>>),
@@ -127,7 +126,7 @@ impl<'de> Visitor<'de> for NodeVisitor {
     }
 }
 
-/// A key; only text can be a field's name.
+/// A map key. Only strings can be field names.
 enum Name {
     Text(String),
     Other,

@@ -1,7 +1,8 @@
-//! Manifests as people write them: files in a folder to objects, with words for what can't be one.
+//! Loads and validates manifest files for local mode.
 //!
-//! What the API server would refuse is refused here by the same schema and rules, and the version that was accepted before stays
-//! in force; a file that can't be read keeps all its objects. [`Folder`] does the reading, [`document`] understands one document.
+//! Validation uses the same schema and rules as the API server. A rejected object keeps its
+//! previous version, and an unreadable file keeps all its objects. [`Folder`] reads the files, and
+//! [`document`] parses one document.
 
 mod anchors;
 pub(crate) mod document;
@@ -24,20 +25,20 @@ pub(crate) use inputs::Inputs;
 pub(crate) use object::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
 pub(crate) use patience::BELIEVED_AFTER;
 
-/// A sentence about a place in a file.
+/// An error or note about a location in a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Complaint {
-    /// The file, its name within the folder.
+    /// The file name, relative to the manifest directory.
     pub(crate) file: String,
-    /// The line, where it is known; from 1.
+    /// The 1-based line, if known.
     pub(crate) line: Option<usize>,
-    /// Which of the file's documents, from 1, when it has several.
+    /// The 1-based document number, if the file has several.
     pub(crate) document: Option<usize>,
-    /// What it is about, such as `MqttAcl pumps`; empty when that can't be told.
+    /// The affected object, such as `MqttAcl pumps`; empty if unknown.
     pub(crate) subject: String,
-    /// What is wrong and what to change.
+    /// The problem and how to fix it.
     pub(crate) message: String,
-    /// Whether something was refused by it; otherwise it is a note.
+    /// Whether this is an error rather than a note.
     pub(crate) is_refusal: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Objects that manifests describe, by identity. Pure.
+//! Manifest objects, their kinds and their identities. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use operator_core::kinds::{ConfigMapData, DECLARED, Object};
 use operator_core::user::SecretData;
 use serde_json::{Value, from_value};
 
-/// The kinds that there are here, in the order in which they are listed.
+/// The kinds that local mode supports, in display order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
     Cluster,
     User,
     Acl,
     Backup,
-    /// By its place in [`DECLARED`].
+    /// An index into [`DECLARED`].
     Declared(usize),
     Secret,
     ConfigMap,
@@ -55,7 +55,7 @@ impl Kind {
         }
     }
 
-    /// As folders and `local get` call several of them.
+    /// The plural name, used in paths and by `local get`.
     pub(crate) fn plural(self) -> &'static str {
         let built_in = if self == Self::Secret { "secrets" } else { "configmaps" };
         self.api().map_or(built_in, |kind| &kind.resource.plural)
@@ -67,7 +67,7 @@ impl Kind {
     }
 }
 
-/// What tells objects apart.
+/// The unique key of an object.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Identity {
     pub(crate) kind: Kind,
@@ -81,7 +81,7 @@ impl std::fmt::Display for Identity {
     }
 }
 
-/// A name as people and folders see it: with its namespace in front unless that is `default`.
+/// A name for display and paths, prefixed with its namespace unless that is `default`.
 pub(crate) fn scoped(namespace: &str, name: &str) -> String {
     if namespace == "default" { name.to_owned() } else { format!("{namespace}_{name}") }
 }
@@ -176,8 +176,8 @@ impl ManifestObject {
         }
     }
 
-    /// This object in the place of an earlier one: created when that was, and of the next generation if its spec is another. The
-    /// earlier one itself when nothing differs.
+    /// Inherits the creation time of `earlier`, and increments the generation if the spec changed.
+    /// Returns `earlier` itself if nothing changed.
     pub(crate) fn succeeding(mut self, earlier: Option<&Self>, now: jiff::Timestamp) -> Self {
         let Some(earlier) = earlier else {
             let metadata = self.metadata_mut();
@@ -200,7 +200,7 @@ impl ManifestObject {
         self
     }
 
-    /// Whether it is the very same object, not an equal one.
+    /// Compares by pointer, not by value.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         std::ptr::eq(self.metadata(), other.metadata())
     }

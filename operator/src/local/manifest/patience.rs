@@ -1,5 +1,5 @@
-//! What is missing is believed to be gone only after a while: a file that is being written, copied or checked out is away or
-//! incomplete for moments, and with a user go its password and its key. Pure.
+//! A grace period for deletions. Files are briefly missing or incomplete while they are written,
+//! copied or checked out, and deleting a user destroys its password and key. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 /// For how long something must be missing before it counts as deleted.
 pub(crate) const BELIEVED_AFTER: SignedDuration = SignedDuration::from_secs(1);
 
-/// Since when what is missing.
+/// Tracks when each item went missing.
 #[derive(Debug)]
 pub(super) struct Patience<K>(BTreeMap<K, Timestamp>);
 
@@ -17,10 +17,10 @@ impl<K: Ord + Clone> Patience<K> {
         Self(BTreeMap::new())
     }
 
-    /// Whether something that is missing now is still waited for.
+    /// Whether a missing item is still within its grace period.
     pub(super) fn waits(&mut self, what: &K, now: Timestamp) -> bool {
         let since = self.0.entry(what.clone()).or_insert(now);
-        // A clock that was set back begins anew.
+        // Restart the period if the clock went backwards.
         *since = (*since).min(now);
         let waits = now.duration_since(*since) < BELIEVED_AFTER;
         if !waits {
@@ -29,12 +29,12 @@ impl<K: Ord + Clone> Patience<K> {
         waits
     }
 
-    /// Forgets those that are there again.
+    /// Drops items that have reappeared.
     pub(super) fn keep(&mut self, is_missing: impl Fn(&K) -> bool) {
         self.0.retain(|what, _| is_missing(what));
     }
 
-    /// Whether anything is waited for.
+    /// Whether any grace period is running.
     pub(super) fn is_waiting(&self) -> bool {
         !self.0.is_empty()
     }

@@ -1,16 +1,16 @@
-//! A file to its YAML documents. Pure.
+//! Splits a file into YAML documents. Pure.
 
 /// One document's text and where it begins.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Document<'a> {
     pub(super) text: &'a str,
-    /// Number of the line before its first one.
+    /// The number of lines before the document.
     pub(super) lines_before: usize,
 }
 
-/// Cuts at the lines that begin with `---`. Documents that hold nothing but comments are left out.
+/// Splits at lines that begin with `---`, and skips comment-only documents.
 ///
-/// Spec: YAML 1.2 section 9.1: a line that begins so is a document's start whatever stands around it.
+/// Spec: YAML 1.2 section 9.1: such a line starts a document regardless of context.
 pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
     let mut documents = Vec::new();
     let (mut begin, mut lines_before) = (0, 0);
@@ -21,7 +21,7 @@ pub(super) fn documents(text: &str) -> Vec<Document<'_>> {
             .is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']));
         if is_marker {
             documents.push(Document { text: &text[begin..at], lines_before });
-            // What follows the marker on its line belongs to the document.
+            // The rest of the marker line belongs to the document.
             begin = at + 3;
             lines_before = number;
         }

@@ -1,7 +1,7 @@
-//! Gets the modules of a cluster's extensions, and tries them. IO.
+//! Fetches and dry-runs the WebAssembly modules of a cluster's extensions. IO.
 //!
-//! That work goes on beside the passes, so no edit of a right waits for it. A pass only compares each
-//! extension's order with the one before, and takes the outcome.
+//! This runs in the background, so it never delays an ACL edit. A reconcile only compares each
+//! extension's module request with the previous one, and collects the result.
 
 mod registry;
 mod trial;
@@ -22,9 +22,9 @@ use tokio::time::Instant;
 
 use crate::beside::Beside;
 
-/// The modules of one cluster that are fetched at the same time.
+/// The number of concurrent module fetches per cluster.
 const AT_ONCE: usize = 2;
-/// The pauses between the attempts at one module.
+/// The retry backoff for one module.
 const RETRIES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5));
 
 /// The modules of one cluster.
@@ -34,14 +34,14 @@ pub(crate) struct Modules {
     /// The directory of each extension's manifest. Empty on Kubernetes.
     pub(crate) directories: HashMap<String, PathBuf>,
     permits: Arc<Semaphore>,
-    /// It hears of the end of each attempt.
+    /// Notified when an attempt completes.
     pub(crate) wake: Arc<Notify>,
 }
 
 /// The time and the size of a module's file.
 type Stamp = Option<(SystemTime, u64)>;
 
-/// One extension's order, and what has come of it.
+/// One extension's module request and its result.
 struct Slot {
     order: Arc<Order>,
     stamp: Stamp,
@@ -50,13 +50,14 @@ struct Slot {
     backoff: Backoff,
     /// When the next attempt is due; `None` if the outcome is final.
     due_at: Option<Instant>,
-    /// Whether the present pass has asked for it.
+    /// Whether the current reconcile has requested it.
     is_wanted: bool,
 }
 
 impl Slot {
     fn new(order: Order, stamp: Stamp) -> Self {
-        let doing = if order.is_remote() { "fetched, once a broker serves" } else { "checked" };
+        let doing =
+            if order.is_remote() { "fetched as soon as a broker is serving" } else { "checked" };
         Self {
             order: Arc::new(order),
             stamp,
@@ -88,7 +89,7 @@ impl Modules {
         Self { slots: HashMap::new(), directories: HashMap::new(), permits, wake }
     }
 
-    /// Lets `read` give its orders, and drops all others with their attempts.
+    /// Lets `read` request modules, then drops all other requests and their attempts.
     pub(crate) fn follow<T>(&mut self, stock: &Stock, read: impl FnOnce(FindModule<'_>) -> T) -> T {
         let shared = RefCell::new(&mut *self);
         let result = read(&|order: Order| shared.borrow_mut().find(order, stock));

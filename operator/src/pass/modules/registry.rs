@@ -14,13 +14,13 @@ use url::Url;
 use super::web::{Web, is_loopback, parse};
 use super::{failed, problem};
 
-/// The largest manifest, and the largest answer with a token.
+/// The size limit for manifests and token responses.
 const JSON_BYTES_MAX: usize = 1 << 20;
 const ACCEPT: &str = "application/vnd.oci.image.manifest.v1+json, \
     application/vnd.oci.image.index.v1+json, \
     application/vnd.docker.distribution.manifest.v2+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, */*";
-const LOGIN_ADVICE: &str = "check the image's name, and the login in pullSecrets";
+const LOGIN_ADVICE: &str = "check the image name, and the credentials in pullSecrets";
 
 struct Registry<'a> {
     web: Web<'a>,
@@ -57,7 +57,7 @@ pub(super) async fn pull(
             }
         }
     }
-    Err(failed("the image is an index of indexes: name one manifest by its digest"))
+    Err(failed("the image is an index of indexes: specify one manifest by its digest"))
 }
 
 impl Registry<'_> {
@@ -71,7 +71,7 @@ impl Registry<'_> {
         let name = digest.map_or_else(|| self.image.tag.clone(), |it| format!("sha256:{it}"));
         let url = parse(&format!("{}{folder}/{name}", self.base))?;
         let mut reply = self.web.get(&url, ACCEPT, self.granted.as_deref(), bytes_max).await?;
-        // A server that the registry redirects to must not ask for the login.
+        // A redirect target must not be able to request the credentials.
         if reply.status == StatusCode::UNAUTHORIZED && reply.url.origin() == url.origin() {
             let challenge = reply.headers.get(header::WWW_AUTHENTICATE);
             let challenge =
@@ -84,14 +84,14 @@ impl Registry<'_> {
         let body = reply.success(LOGIN_ADVICE)?;
         if digest.or(stated).is_some_and(|digest| digest != Digest::of(&body)) {
             let message = format!(
-                "the registry's content for {name} doesn't have its digest: push the image again"
+                "the registry's content for {name} does not match its digest: push the image again"
             );
             return Err(problem(DIGEST_MISMATCH, &message));
         }
         Ok(body)
     }
 
-    /// The `Authorization` that answers a challenge. A token is asked for without a login too.
+    /// The `Authorization` for a challenge. A token is requested even without credentials.
     async fn log_in(&self, challenge: &str) -> Result<Option<String>, Problem> {
         let is_bearer = challenge.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("bearer"));
         let Some(realm) = parameter(challenge, "realm").filter(|_| is_bearer) else {
@@ -105,7 +105,8 @@ impl Registry<'_> {
         let answer: Value =
             serde_json::from_slice(&reply.success(LOGIN_ADVICE)?).unwrap_or_default();
         let token = answer["token"].as_str().or(answer["access_token"].as_str());
-        let token = token.ok_or_else(|| failed("the registry's login service gives no token"))?;
+        let token =
+            token.ok_or_else(|| failed("the registry's token service returned no token"))?;
         Ok(Some(format!("Bearer {token}")))
     }
 }

@@ -1,4 +1,4 @@
-//! One attempt at a module: it is read, compared with its digest, loaded and started. IO.
+//! The dry run of a module: reads it, verifies its digest, loads it and starts it. IO.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -25,7 +25,7 @@ const UNPACKED_BYTES_MAX: u64 = 64 << 20;
 /// The process loads one module at a time, because that takes a core and much memory.
 static LOADING: Semaphore = Semaphore::const_new(1);
 
-/// `held` is the order's module, if the policy has it.
+/// `held` is the requested module, if the policy already contains it.
 pub(super) async fn attempt(
     order: Arc<Order>,
     held: Option<Module>,
@@ -33,7 +33,7 @@ pub(super) async fn attempt(
 ) -> Result<Module, Problem> {
     let mut fetched = Vec::new();
     if held.is_none() {
-        let late = |_| failed("the server has not delivered it within two minutes");
+        let late = |_| failed("the download timed out after two minutes");
         fetched = timeout(FETCH_WITHIN, fetch(&order.source)).await.map_err(late)??;
     }
     let turn = LOADING.acquire().await;
@@ -49,7 +49,9 @@ pub(super) async fn attempt(
         };
         try_out(&order, &bytes, held)
     });
-    tried.await.map_err(|_| problem(INVALID_MODULE, "the operator's check of it has crashed"))?
+    tried
+        .await
+        .map_err(|_| problem(INVALID_MODULE, "the operator's dry run of the module crashed"))?
 }
 
 async fn fetch(source: &Source) -> Result<Vec<u8>, Problem> {
@@ -66,8 +68,8 @@ fn try_out(order: &Order, bytes: &[u8], held: Option<Module>) -> Result<Module, 
     let invalid = |why: String| problem(INVALID_MODULE, &why);
     ModuleFacts::check_size(bytes.len()).map_err(invalid)?;
     if let Some(given) = &order.sha256 {
-        // The digest of another document could betray its content.
-        let other = "what is there is no WebAssembly module: name the .wasm file itself";
+        // The digest of another document could leak its content.
+        let other = "the content is not a WebAssembly module: specify the .wasm file itself";
         let told = |why: String| match bytes.starts_with(b"\0asm") {
             true => problem(DIGEST_MISMATCH, &why),
             false => problem(DIGEST_MISMATCH, other),
@@ -89,7 +91,7 @@ fn try_out(order: &Order, bytes: &[u8], held: Option<Module>) -> Result<Module, 
 }
 
 fn read(folder: Option<&Path>, file: &str) -> Result<Vec<u8>, Problem> {
-    let advice = "only laptop mode reads a file: use configMapRef, url or image";
+    let advice = "file is supported only in local mode: use configMapRef, url or image";
     let path = folder.ok_or_else(|| problem(InvalidSpec, advice))?.join(file);
     // A pipe would never open.
     if !path.is_file() {

@@ -1,7 +1,7 @@
-//! GET requests for modules. IO.
+//! HTTP downloads of modules. IO.
 //!
-//! Whoever writes an MqttExtension chooses the server. So no message quotes an answer or more of a URL
-//! than its host, and no request goes to a link-local address, where clouds hand out credentials.
+//! The author of an MqttExtension chooses the server. So messages never quote a response or more of
+//! a URL than its host, and link-local addresses, where clouds serve credentials, are blocked.
 
 use std::net::IpAddr;
 
@@ -19,16 +19,16 @@ use crate::http_client::HttpClient;
 
 const REDIRECTS_MAX: usize = 5;
 const LINK_LOCAL: &str =
-    "the operator fetches nothing from a link-local address: name another host";
+    "the operator does not fetch from a link-local address: specify another host";
 
 /// The requests of one attempt.
 pub(super) struct Web<'a> {
     access: &'a Access,
-    /// Whether the spec itself names this machine.
+    /// Whether the spec's own URL is a loopback address.
     is_on_loopback: bool,
 }
 
-/// The answer at the end of all redirects.
+/// The final response after redirects.
 pub(super) struct Reply {
     pub(super) url: Url,
     pub(super) status: StatusCode,
@@ -43,7 +43,7 @@ impl Reply {
         if self.status.is_success() {
             return Ok(self.body);
         }
-        Err(failed(format!("{} answers {}: {advice}", self.url.authority(), self.status)))
+        Err(failed(format!("{} returned {}: {advice}", self.url.authority(), self.status)))
     }
 }
 
@@ -51,7 +51,7 @@ impl Reply {
 pub(super) async fn download(url: &str, access: &Access) -> Result<Vec<u8>, Problem> {
     let url = parse(url)?;
     let reply = Web::new(&url, access).get(&url, "*/*", None, MODULE_BYTES_MAX).await?;
-    reply.success("check the URL, which must need no login")
+    reply.success("check the URL, which must not require authentication")
 }
 
 pub(super) fn parse(url: &str) -> Result<Url, Problem> {
@@ -59,7 +59,7 @@ pub(super) fn parse(url: &str) -> Result<Url, Problem> {
 }
 
 impl<'a> Web<'a> {
-    /// `first` is the URL that the spec names.
+    /// `first` is the URL in the spec.
     pub(super) fn new(first: &Url, access: &'a Access) -> Self {
         Self { access, is_on_loopback: is_loopback(first) }
     }
@@ -100,7 +100,7 @@ impl<'a> Web<'a> {
         match url.scheme() {
             _ if address(url).is_some_and(is_link_local) => Err(LINK_LOCAL),
             _ if !url.username().is_empty() || url.password().is_some() => {
-                Err("the URL must hold no credentials")
+                Err("the URL must not contain credentials")
             }
             "https" => Ok(()),
             "http" if is_plain_allowed => Ok(()),
@@ -132,7 +132,7 @@ async fn collect(body: Incoming, bytes_max: usize) -> Result<Vec<u8>, String> {
     match Limited::new(body, bytes_max).collect().await {
         Ok(body) => Ok(body.to_bytes().into()),
         Err(error) if error.is::<LengthLimitError>() => {
-            Err(format!("the answer is larger than its limit of {} MiB", bytes_max >> 20))
+            Err(format!("the response exceeds the limit of {} MiB", bytes_max >> 20))
         }
         Err(error) => Err(chain(&*error)),
     }

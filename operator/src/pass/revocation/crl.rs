@@ -1,4 +1,4 @@
-//! What goes onto the published CRL, and when it is looked at.
+//! The contents of the published CRL, and its publication schedule.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,25 +13,25 @@ use operator_pki::{Authority, CrlEntry, Crls, ensure_crls};
 use super::{Follower, Keeper};
 use crate::error_chain::chain;
 
-/// How often the published CRL is read, in case somebody has changed or deleted it.
+/// How often the published CRL is read, to detect modification or deletion.
 const LOOK_EVERY_SECONDS: i64 = 600;
-/// The pause after a failure.
+/// The retry delay after a failure.
 const RETRY_SECONDS: i64 = 10;
-/// The pause after a publication is a second for so many bytes, because each one rewrites all of them.
+/// Rate limit for publications, each of which rewrites the whole CRL.
 const BYTES_PER_SECOND: usize = 250_000;
 
-/// What a platform knows of a cluster's revoked certificates.
+/// A platform's revocation state for one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
     pub(crate) follower: Follower,
     pub(crate) keeper: Keeper,
     pub(crate) schedule: CrlSchedule,
-    /// The certificates of suspended users, by the user's name and behind the version of its Secret.
+    /// The certificates of suspended users, with their Secret's version, by user.
     holds: HashMap<String, (Option<String>, Vec<Revocation>)>,
 }
 
 impl Revocations {
-    /// Notes the certificates of suspended users. Those of one are `read` again when its `version` changes.
+    /// Records the certificates of suspended users. Calls `read` when a user's `version` changes.
     pub(crate) fn hold(
         &mut self,
         users: &[Arc<MqttUser>],
@@ -61,7 +61,7 @@ impl Revocations {
     }
 }
 
-/// All that a CRL depends on.
+/// All inputs of a CRL.
 #[derive(Debug, Clone)]
 pub(crate) struct CrlInput {
     spec: Crl,
@@ -72,11 +72,11 @@ pub(crate) struct CrlInput {
 }
 
 impl CrlInput {
-    /// The `published` text if it still serves, or a new one. A long list takes a while, so this runs
-    /// on a thread of its own.
+    /// Returns the `published` CRL if it is still current, or signs a new one. Runs on a separate
+    /// thread, because large CRLs are slow.
     ///
     /// # Errors
-    /// Why nothing can be signed, in words.
+    /// A description of the signing failure.
     pub(crate) async fn sign(self, published: String, now: Timestamp) -> Result<Crls, String> {
         let signing = tokio::task::spawn_blocking(move || {
             let lifetime =
@@ -86,7 +86,7 @@ impl CrlInput {
         signing.await.map_err(|error| chain(&error))?.map_err(|error| chain(&error))
     }
 
-    /// A revocation comes before a hold of the same certificate.
+    /// A revocation takes precedence over a hold on the same certificate.
     fn entries(&self, issuer: &[u8]) -> Vec<CrlEntry> {
         let issuer = IssuerId::of_name(issuer);
         let all = self.list.entries().chain(&self.holds);
@@ -121,7 +121,7 @@ impl CrlSchedule {
         now.as_second() >= self.not_before && (!is_same || now.as_second() >= self.look_at)
     }
 
-    /// Notes an attempt; `None` if it failed.
+    /// Records an attempt; `published` is `None` if it failed.
     pub(crate) fn note(&mut self, input: CrlInput, published: Option<&Crls>, now: Timestamp) {
         let now = now.as_second();
         *self = match published {

@@ -1,4 +1,4 @@
-//! The operator's copy of the brokers' list. IO.
+//! The operator's in-memory replica of the brokers' revocation list. IO.
 
 use std::sync::Arc;
 
@@ -7,20 +7,20 @@ use jiff::Timestamp;
 
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 
-/// The pause after a reading that did not reach the leader's mark.
+/// The retry delay after a read that did not catch up with the leader.
 const RETRY_SECONDS: i64 = 1;
-/// The shortest time between two requests to remove lapsed entries.
+/// The minimum interval between requests to prune expired entries.
 const PRUNE_EVERY_SECONDS: i64 = 3_600;
 
 /// Follows the list by the mark in the leader's status. An unchanged list costs no request.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Follower {
     list: Arc<List>,
-    /// Whether `list` has ever been the brokers'.
+    /// Whether `list` has been synced at least once.
     is_read: bool,
     /// Unix seconds, as are the others.
     retry_at: i64,
-    /// When the first entry has lapsed.
+    /// When the earliest entry expires.
     prune_at: Option<i64>,
     pruned_at: i64,
 }
@@ -47,7 +47,7 @@ impl Follower {
         self.prune_at.is_some_and(|at| now > at.max(self.pruned_at + PRUNE_EVERY_SECONDS))
     }
 
-    /// Has lapsed entries removed, and reads what has changed. After a failure the old copy stays.
+    /// Prunes expired entries and fetches changes. On failure the old copy is kept.
     pub(crate) async fn follow(
         &mut self,
         admin: &dyn BrokerAdmin,
@@ -56,7 +56,7 @@ impl Follower {
         now: Timestamp,
     ) {
         if let Err(error) = self.read(admin, broker, now.as_second()).await {
-            tracing::warn!(error = error.chain(), "the list of revoked certificates was not read");
+            tracing::warn!(error = error.chain(), "cannot read the revocation list");
         }
         if self.list.mark() != mark {
             self.retry_at = now.as_second() + RETRY_SECONDS;
@@ -84,17 +84,17 @@ impl Follower {
     }
 }
 
-/// The brokers' present list, read from what differs in a `known` one. `None` if it keeps changing.
+/// Fetches the brokers' current list as a delta from `known`. `None` if it keeps changing.
 ///
 /// # Errors
-/// The broker gave no answer, or has no quorum.
+/// The broker is unreachable, or has no quorum.
 pub(crate) async fn caught_up(
     known: &List,
     admin: &dyn BrokerAdmin,
     broker: &BrokerEndpoint,
 ) -> Result<Option<List>, AdminError> {
     let mut list = known.clone();
-    // Each answer brings at least one shard.
+    // Each response contains at least one shard.
     for _ in 0..=SHARD_COUNT {
         let changes = admin.revocations(broker, &list.query()).await?;
         if list.apply(changes) {

@@ -1,7 +1,7 @@
-//! The copy of the list that outlives the brokers' data, so that a restore lifts no revocation.
+//! A saved copy of the revocation list, so that a restore cannot undo a revocation.
 //!
-//! A revocation is final. So the copy and the brokers' list each get what the other has, and nobody
-//! needs to know that a restore has happened.
+//! Revocations are final, so the copy and the brokers' list are merged in both directions. There is
+//! no need to detect a restore.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use jiff::Timestamp;
 use super::put_on_list;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 
-/// The pause after a round that left something undone.
+/// The retry delay after an incomplete round.
 const RETRY_SECONDS: i64 = 10;
 
-/// What a round depends on: the list's mark, the number of owed keys, and a version of the copy.
+/// A round's inputs: the list's mark, the number of pending keys, and the copy's version.
 type Stamp = (u64, usize, String);
 
 /// Decides when the copy and the list are compared.
@@ -26,7 +26,7 @@ pub(crate) struct Keeper {
     last: Option<Outcome>,
 }
 
-/// What came of a [`Round`].
+/// The result of a [`Round`].
 #[derive(Debug, Clone)]
 pub(crate) struct Outcome {
     stamp: Stamp,
@@ -35,7 +35,7 @@ pub(crate) struct Outcome {
 }
 
 impl Keeper {
-    /// Has these keys listed and kept.
+    /// Queues these keys for the revocation list and the copy.
     pub(crate) fn owe(&mut self, keys: impl IntoIterator<Item = Revocation>) {
         let mut known: HashSet<_> = self.owed.iter().map(Revocation::id).collect();
         self.owed.extend(keys.into_iter().filter(|key| known.insert(key.id())));
@@ -54,7 +54,7 @@ impl Keeper {
         self.last = Some(outcome);
     }
 
-    /// All that is known to be revoked. The copy is `read` only if the list may lack something of it.
+    /// All known revocations. The copy is `read` only if the list may lack some of its entries.
     pub(crate) fn complete(
         &self,
         list: Arc<List>,
@@ -97,7 +97,7 @@ impl Round {
         kept
     }
 
-    /// Gives the brokers what they lack of the `merged` entries.
+    /// Sends the brokers the `merged` entries that they lack.
     pub(crate) async fn finish(
         self,
         mut merged: Vec<Revocation>,
@@ -107,16 +107,19 @@ impl Round {
     ) -> Outcome {
         merged.retain(|entry| !self.list.covers(entry));
         if let Err(error) = put_on_list(admin, broker, &merged).await {
-            tracing::warn!(error = error.chain(), "the brokers lack some revocations");
+            tracing::warn!(
+                error = error.chain(),
+                "cannot send the missing revocations to the brokers"
+            );
         }
         let agrees = is_stored && merged.is_empty();
         Outcome { stamp: self.stamp, retry_at: (!agrees).then_some(self.now + RETRY_SECONDS) }
     }
 }
 
-/// The entries that must outlast a restore. The spec has its own, and a restore may be meant to bring
-/// deleted users back. A person may give the reason of a deletion too. That entry has no end, or came
-/// with its key.
+/// The entries that must survive a restore. Excludes the spec's entries, and those of deleted
+/// users, whom a restore may reinstate. A manual entry with the same reason as a deletion is
+/// recognised by having no expiry, or an entry for its key.
 fn lasting(list: &List) -> impl Iterator<Item = &Revocation> {
     let has_ceased = |entry: &Revocation| entry.reason == Reason::CessationOfOperation;
     let keys = list.entries_and_keys().filter(|entry| entry.is_key() && has_ceased(entry));

@@ -1,8 +1,7 @@
-//! The operator's part in revocation, the same on both platforms.
+//! The operator's certificate revocation logic, shared by both platforms.
 //!
-//! The brokers keep the list. The operator adds the certificates of deleted users, follows the list,
-//! keeps a copy of it, replaces the revoked certificates of users that remain, and signs a CRL for
-//! others.
+//! The brokers store the revocation list. The operator revokes the certificates of deleted users,
+//! syncs and saves the list, replaces remaining users' revoked certificates, and signs a CRL.
 
 mod crl;
 mod follower;
@@ -20,14 +19,14 @@ pub(super) use secret::{is_revoked_key, note_earlier, without_revoked_key};
 
 use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
 
-/// Certificates in one request. A broker plans them on the thread of its acceptors.
+/// Certificates per request. A broker processes them on its acceptor thread.
 pub(crate) const BATCH: usize = 500;
 
-/// Puts entries on the list. It doesn't wait until the brokers enforce them, and gives up on a request
-/// that they will never take.
+/// Adds entries to the revocation list. Does not wait for enforcement, and drops a request that is
+/// rejected permanently.
 ///
 /// # Errors
-/// The broker gave no answer, or has no quorum. Try again.
+/// The broker is unreachable, or has no quorum. The call can be retried.
 pub(crate) async fn put_on_list(
     admin: &dyn BrokerAdmin,
     broker: &BrokerEndpoint,
@@ -39,7 +38,10 @@ pub(crate) async fn put_on_list(
         if !matches!(error.reason(), Some(Reason::InvalidField | Reason::NotFound)) {
             return Err(error);
         }
-        tracing::error!(error = error.chain(), "some revoked certificates are not listed");
+        tracing::error!(
+            error = error.chain(),
+            "cannot add some certificates to the revocation list"
+        );
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The certificates in a user's Secret. Pure.
+//! Tracks current, replaced and revoked certificates in a user's Secret. Pure.
 
 use std::cmp::Reverse;
 
@@ -12,9 +12,9 @@ use rustls_pki_types::pem::PemObject as _;
 
 /// The entry that lists the replaced certificates that are still valid, as JSON.
 const EARLIER: &str = "earlierCertificates";
-/// Most of them that are kept. The one that ends first leaves.
+/// Maximum number of replaced certificates. The earliest to expire is evicted.
 const EARLIER_MAX: usize = 32;
-/// The entry that says that `tls.crt` is revoked. It outlives the entry on the list.
+/// The entry that marks `tls.crt` as revoked. It outlives the revocation list's entry.
 const REVOKED: &str = "revoked";
 
 fn present(data: &SecretData) -> Option<Revocation> {
@@ -34,7 +34,7 @@ pub(crate) fn unlisted_key(data: &SecretData, list: &List) -> Option<Revocation>
     list.covering(&certificate).find_map(|entry| entry.with_key(key))
 }
 
-/// The certificates that a Secret knows of, the present one first.
+/// The certificates recorded in a Secret, the current one first.
 pub(crate) fn certificates_in(data: &SecretData, reason: Reason) -> Vec<Revocation> {
     let earlier = data.get(EARLIER).and_then(|json| serde_json::from_slice(json).ok());
     let earlier: Vec<Revocation> = earlier.unwrap_or_default();
@@ -42,7 +42,7 @@ pub(crate) fn certificates_in(data: &SecretData, reason: Reason) -> Vec<Revocati
     present(data).into_iter().chain(earlier).map(|entry| Revocation { reason, ..entry }).collect()
 }
 
-/// The certificates of a user. Its status stands in for a Secret that is gone or can't be read.
+/// A user's certificates. Falls back to its status if the Secret is missing or unreadable.
 pub(crate) fn certificates_of(
     user: &MqttUser,
     data: Option<&SecretData>,
@@ -60,7 +60,7 @@ pub(crate) fn certificates_of(
     all
 }
 
-/// Whether the list has the serial number of a user's certificate, so that its Secret needs a look.
+/// Whether the serial number of a user's certificate is revoked, so its Secret needs checking.
 pub(crate) fn is_listed(report: Option<&CertificateReport>, list: &List) -> bool {
     let serial = report.and_then(|report| report.serial_number.as_ref()?.parse().ok());
     serial.is_some_and(|serial| list.with_serial(&serial).next().is_some())

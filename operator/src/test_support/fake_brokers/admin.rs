@@ -1,4 +1,4 @@
-//! What brokers in memory answer.
+//! The admin API of the fake brokers.
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,

@@ -1,5 +1,5 @@
-//! Brokers that exist only in memory, for tests of what is written against
-//! [`BrokerAdmin`](crate::broker_admin::BrokerAdmin): they form a cluster as they are told,
+//! In-memory fake brokers, for testing code that uses
+//! [`BrokerAdmin`](crate::broker_admin::BrokerAdmin).
 
 mod admin;
 mod revoked;

@@ -1,4 +1,4 @@
-//! The list of revoked certificates of brokers in memory.
+//! The revocation list of the fake brokers.
 
 use broker_admin_api::{ErrorBody, Reason};
 use broker_policy::records::Owner;

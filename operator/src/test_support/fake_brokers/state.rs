@@ -1,4 +1,4 @@
-//! What brokers in memory have in common. Pure.
+//! The shared state of the fake brokers. Pure.
 
 use std::collections::BTreeMap;
 

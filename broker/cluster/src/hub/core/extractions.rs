@@ -1,6 +1,7 @@
-//! Waits for the sessions that workers hand out.
+//! Awaits the sessions that workers hand over in a session takeover.
 //!
-//! A worker answers in order, so one task waits for all its answers, and a pass of it costs one wake-up.
+//! A worker responds in order, so one task awaits all its responses, with one wake-up per
+//! event-loop iteration.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, Weak};
@@ -15,7 +16,7 @@ use crate::{Environment, WallClock, spawn};
 
 type Extraction = (Ticket, oneshot::Receiver<Option<Session>>);
 
-/// By worker, those behind the one that its task waits for. The claims in progress bound them.
+/// Per worker, the extractions queued behind the current one. Bounded by pending claims.
 pub(super) type Extractions = BTreeMap<u8, VecDeque<Extraction>>;
 
 impl<E: Environment> Core<E> {
@@ -27,7 +28,7 @@ impl<E: Environment> Core<E> {
         spawn::<E>(take_all(self.myself.clone(), worker, extraction));
     }
 
-    /// The same for a connection with a kept will. That takes a commit, which the others don't wait for.
+    /// Awaits a session with a replicated will separately, so that its commit delays no others.
     pub(super) fn await_will(
         &self,
         (ticket, session): Extraction,
@@ -57,7 +58,7 @@ async fn take_all<E: Environment>(
 ) {
     let mut next = Some(first);
     while let Some((ticket, session)) = next {
-        // A worker that has ended has no session any more.
+        // A stopped worker has no sessions.
         let session = gathered(session).await.ok().flatten();
         let Some(core) = core.upgrade() else { return };
         let mut core = lock(&core);

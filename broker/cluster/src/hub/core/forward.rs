@@ -1,4 +1,4 @@
-//! Messages between nodes: from this node's workers to a peer, and from peers to the workers.
+//! Forwards messages from local workers to peers, and from peers to local workers.
 
 use broker_core::claim::WorkerIndex;
 use broker_core::forward::{
@@ -16,9 +16,8 @@ use crate::Environment;
 use crate::threads::ToWorker;
 
 impl<E: Environment> Core<E> {
-    /// Messages of this node's workers for a peer. QoS 0 is dropped for a peer that is behind;
-    /// others are queued until the link gives up. What is for a group goes to other members when
-    /// there is no way to the peer.
+    /// Forwards a batch to a peer. If the peer lags, QoS 0 is dropped and the rest is queued until
+    /// the link fails. Without a link, shared subscription messages go to other group members.
     pub(super) fn forward(&mut self, destination: Destination, batch: Vec<u8>) {
         let Some(node) = self.interest.node(destination) else {
             HubCounters::add(&self.counters.dropped_no_link, 1);
@@ -44,15 +43,14 @@ impl<E: Environment> Core<E> {
                 HubCounters::add(&self.counters.forwarded_bytes, batch.len());
             }
             Carried::Behind => HubCounters::add(&self.counters.dropped_slow_peer, 1),
-            // A worker finds another member: it has been told, or is about to be, that there is
-            // none behind this link.
+            // A worker picks another group member. It learns of the lost link shortly, if it has
+            // not already.
             Carried::NoLink if is_shared_batch(&batch) => self.deliver_to(0, batch.into()),
             Carried::NoLink => HubCounters::add(&self.counters.dropped_no_link, 1),
         }
     }
 
-    /// Messages of a peer for this node's sessions: to every worker that holds a filter at all.
-    /// Each finds out which of them it wants, in parallel with the others.
+    /// Sends a peer's batch to every worker with subscriptions. The workers match it in parallel.
     pub(super) fn deliver(&mut self, batch: Bytes) {
         HubCounters::add(&self.counters.received_batches, 1);
         HubCounters::add(&self.counters.received_bytes, batch.len());
@@ -67,7 +65,7 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    /// Messages of a peer for one member each: to the worker that has it.
+    /// Sends each shared subscription message to the worker of one group member.
     fn deliver_shared(&mut self, batch: &[u8]) {
         let mut batches = vec![Vec::new(); self.outboxes.len()];
         for record in read_records(batch) {
@@ -79,7 +77,7 @@ impl<E: Environment> Core<E> {
                 HubCounters::add(&self.counters.malformed_frames, 1);
                 break;
             };
-            // With no member here any more, a worker passes it on.
+            // If no local member remains, a worker forwards the message.
             let (worker, position) = self
                 .interest
                 .member(shared.filter, shared.position, qos)
@@ -104,7 +102,7 @@ impl<E: Environment> Core<E> {
     }
 }
 
-/// Whether a batch holds a message that its publisher waits to be acknowledged.
+/// Whether a batch contains a QoS 1 or 2 message.
 fn is_acknowledged(batch: &[u8]) -> bool {
     read_batch(batch).map_while(Result::ok).any(|message| message.publish.qos != QoS::AtMostOnce)
 }

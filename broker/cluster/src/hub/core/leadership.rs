@@ -1,4 +1,4 @@
-//! Who leads, and what the leader's arbiter is asked.
+//! Tracks Raft leadership, and routes client ID claims to the leader's arbiter.
 
 use broker_core::claim::{Arbiter, RECOVERY_REQUESTS_MAX, STEP_CLAIMS_MAX, ToArbiter};
 use broker_core::types::{Millis, NodeId};
@@ -8,7 +8,7 @@ use crate::meta::Leadership;
 use crate::{Environment, WallClock};
 
 impl<E: Environment> Core<E> {
-    /// Who leads has changed, or whether this node may act as the leader that it is.
+    /// Handles a change of leader, or of this leader's contact with a quorum.
     pub(in crate::hub) fn set_leadership(&mut self, leadership: Leadership, is_quorum_fresh: bool) {
         if self.leadership == leadership && self.is_quorum_fresh == is_quorum_fresh {
             return;
@@ -32,8 +32,8 @@ impl<E: Environment> Core<E> {
         self.carry_out(now);
     }
 
-    /// The leader that claims are asked of: one that is reachable, and this node only while a
-    /// quorum acknowledges it.
+    /// Selects the arbiter for claims: a reachable leader, or this node while a quorum acknowledges
+    /// it.
     pub(super) fn leader_changed(&mut self, now: Millis) {
         let Leadership { term, leader } = self.leadership;
         let usable = |leader: &NodeId| {
@@ -42,8 +42,8 @@ impl<E: Environment> Core<E> {
         self.claims.leader_changed(now, leader.filter(usable).map(|leader| (leader, term)));
     }
 
-    /// A leader that a quorum no longer follows may have been replaced: it grants nothing. A new one
-    /// does not know yet that it is followed, and nobody asks it a second time: so requests wait.
+    /// A leader without a recent quorum may have been deposed, so it grants nothing. Requests are
+    /// queued, because a new leader has no acknowledgements yet and they are not resent.
     pub(super) fn handle_to_arbiter(&mut self, now: Millis, from: NodeId, message: ToArbiter) {
         let Some(arbiter) = &mut self.arbiter else { return };
         let is_next = self.is_quorum_fresh && self.waiting_requests.is_empty();
@@ -54,8 +54,8 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    /// What was asked while no quorum was known to follow. A request that has been given up since is
-    /// granted to nobody: the node that asked releases it.
+    /// Processes the requests queued without a quorum. The requesting node releases any grant that
+    /// it no longer needs.
     pub(super) fn take_waiting_requests(&mut self, now: Millis) {
         if !self.is_quorum_fresh {
             return;

@@ -1,4 +1,4 @@
-//! Which nodes there are, and which of them this one reaches.
+//! Handles membership changes and peer link events in the hub.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::Core;
 use crate::{Environment, WallClock};
 
 impl<E: Environment> Core<E> {
-    /// The link that this node dialled came up.
+    /// Handles a new outbound link.
     pub(in crate::hub) fn link_up(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.insert(node);
@@ -20,13 +20,13 @@ impl<E: Environment> Core<E> {
         }
         let is_paced = self.carrier.knows(node, Feature::PacedFilters.level());
         if !self.interest.link_up(node, is_paced) {
-            tracing::error!(node_id = %node, "too many peers: messages for it are not forwarded");
+            tracing::error!(node_id = %node, "too many peers: not forwarding messages to this peer");
         }
         self.leader_changed(now);
         self.carry_out(now);
     }
 
-    /// The link that this node dialled broke.
+    /// Handles the loss of an outbound link.
     pub(in crate::hub) fn link_down(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.linked.remove(&node);
@@ -47,13 +47,12 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    /// The node has a new link to here; the parts of a message that broke off with the old one are
-    /// none of the next.
+    /// Handles a new inbound link, discarding any partial message from the previous one.
     pub(in crate::hub) fn begins_anew(&mut self, node: NodeId) {
         self.parts.remove(&node);
     }
 
-    /// The node has no link to here any more.
+    /// Handles the loss of a node's last inbound link.
     pub(in crate::hub) fn silent(&mut self, node: NodeId) {
         let now = self.clock.now();
         self.parts.remove(&node);
@@ -62,7 +61,7 @@ impl<E: Environment> Core<E> {
         self.carry_out(now);
     }
 
-    /// The members of the group: what a node that is no longer one held is forgotten.
+    /// Sets the Raft members, and discards the state of removed nodes.
     pub(in crate::hub) fn set_members(&mut self, members: BTreeSet<NodeId>) {
         let now = self.clock.now();
         for node in self.departures.gone(members, &self.linked) {

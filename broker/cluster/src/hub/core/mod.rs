@@ -1,5 +1,5 @@
-//! The hub's state machines and what connects them. No waiting: whatever comes in is handled at
-//! once, under one lock, by the one thread that all of the cluster side runs on.
+//! The hub's state machines and their wiring. All input is handled synchronously, under one lock,
+//! on the cluster thread.
 
 mod extractions;
 mod forward;
@@ -34,65 +34,63 @@ use crate::threads::{InterestUpdateId, ToHub, ToWorker, WORKERS_MAX, WorkerHandl
 use crate::{Environment, Process, WallClock, spawn};
 use rests::{RestHolder, Rests};
 
-/// Everything that the hub knows. Shared by its task, the links' handler and the tasks that wait
-/// for workers.
+/// The hub's state, shared by its task, the link handler and the tasks that await workers.
 pub(super) struct Core<E: Environment = Process> {
     this: NodeId,
     clock: E::Clock,
     carrier: Box<dyn Carrier>,
     outboxes: Vec<Outbox>,
     claims: NodeClaims<Session>,
-    /// Where the cluster keeps wills; `None` for a broker that stands alone.
+    /// The Raft group that stores wills; `None` on a stand-alone broker.
     pub(super) meta: Option<MetaGroup<E>>,
-    /// While this node leads.
+    /// Present while this node is leader.
     arbiter: Option<Arbiter>,
-    /// The tables of its former arbiters, until they are freed.
+    /// Tables of former arbiters, waiting to be freed.
     retired: Vec<RetiredClaims>,
-    /// What its next arbiter's grants stand behind.
+    /// The sequence number after which the next arbiter's grants start.
     last_grant: u64,
-    /// Requests to the arbiter that have come while no quorum was known to follow it.
+    /// Arbiter requests received without a confirmed quorum.
     waiting_requests: VecDeque<(NodeId, ToArbiter)>,
     interest: InterestGossip,
-    /// When the next slice of filters or claims is told or swept.
+    /// When the next batch of filters or claims is sent or cleaned up.
     step_due: Option<Millis>,
     rests: Rests,
     extractions: extractions::Extractions,
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
-    /// The leader: whether a quorum has acknowledged it of late.
+    /// On the leader: whether a quorum has acknowledged it recently.
     is_quorum_fresh: bool,
     linked: BTreeSet<NodeId>,
     departures: Departures,
-    /// Bodies that come in parts.
+    /// Reassembly buffers for fragmented messages.
     parts: BTreeMap<NodeId, Vec<u8>>,
     pub(super) counters: Arc<HubCounters>,
-    /// Wakes the hub's task when a timer is due earlier than it thinks, or room was made.
+    /// Wakes the hub task when a deadline moves forward or queue space is freed.
     pub(super) wake: Arc<Notify>,
     armed: Option<Millis>,
     myself: Weak<Mutex<Self>>,
 }
 
-/// What a core is made of.
+/// The dependencies of a `Core`.
 pub(super) struct CoreParts<'a, E: Environment = Process> {
     pub(super) this: NodeId,
-    /// Counts this node's processes.
+    /// This node's start counter.
     pub(super) start: u64,
     pub(super) clock: E::Clock,
     pub(super) carrier: Box<dyn Carrier>,
     pub(super) workers: &'a [WorkerHandle],
     pub(super) counters: Arc<HubCounters>,
-    /// Whether messages for a group stick to one worker.
+    /// Whether a shared subscription's messages stick to one worker.
     pub(super) is_sticky: bool,
 }
 
 impl<E: Environment> Core<E> {
     pub(super) fn new(parts: CoreParts<'_, E>) -> Arc<Mutex<Self>> {
         let now = parts.clock.now();
-        // In nanoseconds, so that a process that starts after this one begins above all that this
-        // one can have counted up to.
+        // Nanoseconds, so that a later process starts above any value that this one can reach.
         let first = now.0.saturating_mul(1_000_000);
         let workers = u8::try_from(parts.workers.len()).unwrap_or(u8::MAX);
-        // It decides only where filters lie in memory, so a simulation still repeats itself.
+        // The seed affects only memory layout, so simulations stay deterministic.
         let seed = RandomState::new().hash_one(first);
         Arc::new_cyclic(|myself| {
             Mutex::new(Self {
@@ -125,7 +123,7 @@ impl<E: Environment> Core<E> {
         })
     }
 
-    /// Takes a worker's messages in; proposals are not the core's.
+    /// Handles worker messages other than proposals.
     pub(super) fn handle_workers(&mut self, messages: impl IntoIterator<Item = ToHub>) {
         let now = self.clock.now();
         for message in messages {
@@ -168,12 +166,12 @@ impl<E: Environment> Core<E> {
             }
             ToHub::Echo(senders) => drop(senders),
             ToHub::Propose { .. } | ToHub::ProposeSessions { .. } => {
-                debug_assert!(false, "proposals go to the meta group");
+                debug_assert!(false, "proposals go to the Raft group");
             }
         }
     }
 
-    /// A frame of a peer.
+    /// Handles a frame from a peer.
     pub(super) fn peer_frame(&mut self, from: NodeId, kind: u8, body: Bytes) {
         let now = self.clock.now();
         match kind {
@@ -196,7 +194,7 @@ impl<E: Environment> Core<E> {
                     Some(message) => self.handle_peer(now, from, message),
                     None => {
                         HubCounters::add(&self.counters.malformed_frames, 1);
-                        tracing::warn!(node_id = %from, kind, "a peer's frame can't be read");
+                        tracing::warn!(node_id = %from, kind, "cannot decode a peer's frame");
                     }
                 }
             }
@@ -224,18 +222,18 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    /// Whether clients are let in without the cluster's word.
+    /// Sets whether clients are accepted without consulting the cluster.
     pub(super) fn set_alone(&mut self, is_alone: bool) {
         self.claims.set_alone(is_alone);
     }
 
-    /// A policy is to be enforced.
+    /// Distributes a new policy to the workers.
     pub(super) fn set_policy(&mut self, policy: &Arc<Policy>) {
         self.enforcement.sent(policy.serial(), policy.revision());
         self.tell_workers(|| ToWorker::Policy(Arc::clone(policy)));
     }
 
-    /// Sends the same to every worker.
+    /// Broadcasts a message to the workers.
     pub(super) fn tell_workers(&mut self, message: impl Fn() -> ToWorker) {
         for worker in 0..self.outboxes.len() {
             self.tell_worker(worker, message());
@@ -247,7 +245,7 @@ impl<E: Environment> Core<E> {
         self.tell_worker(usize::from(worker.0), message);
     }
 
-    /// Does what is due.
+    /// Handles expired timers.
     pub(super) fn handle_timeout(&mut self) {
         let now = self.clock.now();
         self.claims.handle_timeout(now);
@@ -260,38 +258,38 @@ impl<E: Environment> Core<E> {
         self.carry_out(now);
     }
 
-    /// When [`Self::handle_timeout`] wants to be called; `wake` tells when that has become earlier.
+    /// The next deadline for [`Self::handle_timeout`]. `wake` signals an earlier one.
     pub(super) fn arm(&mut self) -> Option<Millis> {
         self.armed = self.next_timeout();
         self.armed
     }
 
-    /// Whether a worker is so far behind that the hub must take nothing more.
+    /// Whether a worker lags so far that the hub must stop accepting input.
     pub(super) fn is_backed_up(&self) -> bool {
         self.outboxes.iter().any(Outbox::is_stuck)
     }
 
-    /// Whether this node knows what the sessions of all these nodes want to hear.
+    /// Whether the subscription interest of all these nodes has been received.
     pub(super) fn has_heard(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         nodes.into_iter().all(|node| node == self.this || self.interest.is_heard(node))
     }
 
-    /// Whether one of these nodes can be reached, and has not told all its filters yet.
+    /// Whether any of these nodes is reachable but has not sent all its filters.
     pub(super) fn awaits(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         nodes.into_iter().any(|node| self.interest.is_awaited(node))
     }
 
-    /// Whether one of these nodes is telling a large set of filters for the first time.
+    /// Whether any of these nodes is still sending a large initial set of filters.
     pub(super) fn is_hearing(&self, nodes: impl IntoIterator<Item = NodeId>) -> bool {
         nodes.into_iter().any(|node| self.interest.is_hearing(node))
     }
 
-    /// Whether there is a leader that identifiers can be claimed of.
+    /// Whether a leader is available to arbitrate client ID claims.
     pub(super) const fn has_arbiter(&self) -> bool {
         self.claims.has_arbiter()
     }
 
-    /// Publishes the numbers that are not counted as they happen.
+    /// Updates the gauges.
     pub(super) fn publish_counters(&self) {
         let (local, peers) = self.interest.filter_counts();
         HubCounters::set(&self.counters.local_filters, local);
@@ -310,7 +308,7 @@ impl<E: Environment> Core<E> {
         timeouts.into_iter().flatten().min()
     }
 
-    /// Does what the state machines ask for, until none asks for anything more.
+    /// Executes the state machines' actions until none remain.
     fn carry_out(&mut self, now: Millis) {
         loop {
             let claims = self.claims.take_actions();
@@ -378,7 +376,7 @@ impl<E: Environment> Core<E> {
                         HubCounters::add(&self.counters.claims_superseded, 1);
                         ClaimOutcome::Superseded
                     }
-                    // Nobody is there any more to be told.
+                    // The connection has already closed.
                     ClaimAnswer::Withdrawn => ClaimOutcome::Superseded,
                     ClaimAnswer::Unavailable => {
                         HubCounters::add(&self.counters.claims_unavailable, 1);
@@ -417,14 +415,14 @@ impl<E: Environment> Core<E> {
                 for node in nodes {
                     tracing::warn!(
                         node_id = %node,
-                        "peer does not acknowledge subscriptions in time and counts as gone"
+                        "peer did not acknowledge subscriptions in time and is considered down"
                     );
                 }
             }
         }
     }
 
-    /// A session larger than a link carries would close it, and be lost as a whole.
+    /// Trims a session to the link's capacity. A larger one would close the link and be lost.
     fn make_portable(&self, node: NodeId, message: &mut ToPeer<Session>) {
         let ToPeer::TakenOver { client_id, session: Some(session), .. } = message else { return };
         let dropped = session.drop_messages_beyond(wire::SESSION_BYTES_MAX);
@@ -434,16 +432,16 @@ impl<E: Environment> Core<E> {
                 %client_id,
                 node_id = %node,
                 messages = dropped,
-                "session is too large to move, its oldest waiting messages are dropped"
+                "session is too large to move: dropped its oldest queued messages"
             );
         }
     }
 
-    /// Sends a message to a peer's hub. Where there is no way to it, it is lost: the state machines
-    /// hear of the link.
+    /// Sends a message to a peer's hub. Without a link it is dropped; the state machines are
+    /// notified of link failures.
     fn to_peer(&self, node: NodeId, message: &PeerMessage) {
         let Some((kind, body)) = message.encode() else {
-            tracing::error!(node_id = %node, "a message for a peer can't be encoded");
+            tracing::error!(node_id = %node, "cannot encode a message for a peer");
             return;
         };
         let mut rest = body.as_slice();
@@ -466,7 +464,7 @@ impl<E: Environment> Core<E> {
     }
 }
 
-/// Puts what waits for a worker into its queue as room is made.
+/// Drains a worker's outbox into its queue as space becomes available.
 async fn flush<E: Environment>(
     core: Weak<Mutex<Core<E>>>,
     worker: usize,

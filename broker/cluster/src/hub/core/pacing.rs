@@ -1,4 +1,4 @@
-//! Sends this node's filters and claims as the links have room, and sweeps out stale ones, a slice at a time.
+//! Sends local filters and claims with flow control, and removes stale ones, in batches.
 
 use broker_core::claim::{Arbiter, RetiredClaims};
 use broker_core::cluster_state::Feature;
@@ -7,11 +7,11 @@ use broker_core::types::{Millis, NodeId};
 use super::Core;
 use crate::Environment;
 
-/// The pause between two slices, in which the thread does its other work.
+/// Delay between batches, which lets the thread do other work.
 const STEP_PAUSE_MILLIS: u64 = 1;
 
 impl<E: Environment> Core<E> {
-    /// Takes the next step, if one is planned.
+    /// Processes the next batch, if one is scheduled.
     pub(super) fn step(&mut self, now: Millis) {
         if self.step_due.take().is_none() {
             return;
@@ -29,12 +29,12 @@ impl<E: Environment> Core<E> {
         self.retired.retain_mut(RetiredClaims::free_slice);
     }
 
-    /// Whether the parts of a report between this node and that one are answered.
+    /// Whether report parts exchanged with `node` are acknowledged.
     pub(super) fn paces_reports(&self, node: NodeId) -> bool {
         self.carrier.knows(node, Feature::PacedReports.level())
     }
 
-    /// Sets the time of the next step, if there is one.
+    /// Schedules the next batch, if there is one.
     pub(super) fn plan_step(&mut self, now: Millis) {
         if self.step_due.is_none() && self.has_steps() {
             self.step_due = Some(now.plus(STEP_PAUSE_MILLIS));

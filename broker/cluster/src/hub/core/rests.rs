@@ -1,4 +1,4 @@
-//! What comes for a session while it moves, from where it was to where it is now.
+//! Fetches the backlog of messages that reach a session's previous owner during a handover.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,11 +15,10 @@ use broker_process::telemetry::LineLimit;
 
 static INCOMPLETE: LineLimit = LineLimit::new("more moved sessions may have lost messages");
 
-/// How long it is remembered where a session was taken from, in milliseconds.
+/// How long a session's previous owner is remembered, in milliseconds.
 const REMEMBER_MILLIS: u64 = 10_000;
 
-/// Longest wait for an answer, in milliseconds: the client's CONNACK waits as well. A node whose link
-/// ends is not waited for.
+/// Fetch timeout in milliseconds. The fetch delays CONNACK, and ends early if the link closes.
 const FETCH_MILLIS_MAX: u64 = 3_000;
 
 /// A worker of this node, or another node.
@@ -29,29 +28,29 @@ pub(super) enum RestHolder {
     Node(NodeId),
 }
 
-/// Sessions that have moved of late, by the claim that they were taken under.
+/// Recently moved sessions, keyed by the claim that took them over.
 #[derive(Debug, Default)]
 pub(super) struct Rests {
-    /// Who had them.
+    /// Their previous owners.
     earlier: BTreeMap<Claim, RestHolder>,
-    /// When that is forgotten, in order.
+    /// Expiry times of those entries, in order.
     forgotten: VecDeque<(Millis, Claim)>,
-    /// Questions that have no answer yet.
+    /// Outstanding requests.
     asking: BTreeMap<Claim, Question>,
 }
 
-/// Somebody waits for what came for a session elsewhere.
+/// A pending request for a session's backlog.
 #[derive(Debug)]
 struct Question {
     asker: RestHolder,
-    /// Who is to answer, if it is known.
+    /// The previous owner, if known.
     asked: Option<RestHolder>,
-    /// Until when it is waited for.
+    /// The request's deadline.
     due: Millis,
 }
 
 impl Rests {
-    /// A session is taken from `holder`.
+    /// Records that a session was taken from `holder`.
     pub(super) fn note(&mut self, now: Millis, claim: Claim, holder: RestHolder) {
         while let Some((_, old)) = self.forgotten.pop_front_if(|(due, _)| *due <= now) {
             self.earlier.remove(&old);
@@ -60,7 +59,7 @@ impl Rests {
         self.forgotten.push_back((now.plus(REMEMBER_MILLIS), claim));
     }
 
-    /// Somebody asks; gives who has to answer.
+    /// Registers a request and returns the previous owner.
     fn ask(&mut self, now: Millis, claim: Claim, asker: RestHolder) -> Option<RestHolder> {
         let asked = self.earlier.remove(&claim);
         self.asking.insert(claim, Question { asker, asked, due: now.plus(FETCH_MILLIS_MAX) });
@@ -75,7 +74,7 @@ impl Rests {
         self.asking.values().map(|question| question.due).min()
     }
 
-    /// Claims whose questions are of a sort.
+    /// Returns the claims whose requests match a predicate.
     fn asking(&self, is_meant: impl Fn(&Question) -> bool) -> Vec<Claim> {
         let meant = self.asking.iter().filter(|(_, question)| is_meant(question));
         meant.map(|(claim, _)| *claim).collect()
@@ -83,25 +82,28 @@ impl Rests {
 }
 
 impl<E: Environment> Core<E> {
-    /// Asks for what came to where a session was.
+    /// Requests the backlog from a session's previous owner.
     pub(super) fn fetch_rest(&mut self, now: Millis, claim: Claim, asker: RestHolder) {
         match self.rests.ask(now, claim, asker) {
             Some(RestHolder::Worker(worker)) => self.answer(worker, ToWorker::GiveRest { claim }),
             Some(RestHolder::Node(node)) if self.carrier.knows(node, RESTS_LEVEL) => {
                 self.to_peer(node, &PeerMessage::Rest(RestFrame::Fetch { claim }));
             }
-            // A broker of an earlier version keeps nothing.
+            // Older brokers keep no backlog.
             Some(RestHolder::Node(_)) => {
-                self.give_up_rest(claim, "the previous broker has no link or an earlier version");
+                self.give_up_rest(
+                    claim,
+                    "the previous broker is unreachable or runs an older version",
+                );
             }
-            None => self.give_up_rest(claim, "the previous place is no longer known"),
+            None => self.give_up_rest(claim, "the previous owner is no longer known"),
         }
     }
 
-    /// Lets a session continue without its rest. The number of lost messages is unknown.
+    /// Resumes a session without its backlog. The number of lost messages is unknown.
     fn give_up_rest(&mut self, claim: Claim, reason: &str) {
         HubCounters::add(&self.counters.handovers_incomplete, 1);
-        // The limit reads the real clock, which a simulation without a log must not depend on.
+        // The rate limit reads the real clock, which simulations without logging must avoid.
         if tracing::enabled!(tracing::Level::WARN) && INCOMPLETE.allows_one() {
             let from = self.rests.asking.get(&claim).and_then(|question| question.asked);
             tracing::warn!(
@@ -113,7 +115,7 @@ impl<E: Environment> Core<E> {
         self.rest_came(claim, Vec::new());
     }
 
-    /// The answer has come.
+    /// Handles a backlog response.
     pub(super) fn rest_came(&mut self, claim: Claim, messages: Vec<RestMessage>) {
         match self.rests.answered(claim) {
             Some(RestHolder::Worker(worker)) => {
@@ -126,17 +128,17 @@ impl<E: Environment> Core<E> {
         }
     }
 
-    /// Goes on without answers that have not come in time.
+    /// Abandons the requests that have timed out.
     pub(in crate::hub) fn give_up_rests(&mut self, now: Millis) {
         for claim in self.rests.asking(|question| question.due <= now) {
-            self.give_up_rest(claim, "no answer in time");
+            self.give_up_rest(claim, "request timed out");
         }
     }
 
-    /// Goes on without the answers of a node that can't be reached.
+    /// Abandons the requests to an unreachable node.
     pub(super) fn give_up_rests_of(&mut self, node: NodeId) {
         for claim in self.rests.asking(|question| question.asked == Some(RestHolder::Node(node))) {
-            self.give_up_rest(claim, "the link to the previous broker ended");
+            self.give_up_rest(claim, "the link to the previous broker closed");
         }
     }
 }

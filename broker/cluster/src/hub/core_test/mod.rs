@@ -1,4 +1,4 @@
-//! Two hubs in one process: links and workers are the test's.
+//! Tests of two hubs in one process, with fake links and workers.
 
 mod pacing;
 

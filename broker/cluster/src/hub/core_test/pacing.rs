@@ -1,4 +1,4 @@
-//! A set of filters that is larger than a link takes at once.
+//! Tests of filter sets that exceed a link's send buffer.
 
 use broker_core::interest::SLICE_FILTERS_MAX;
 

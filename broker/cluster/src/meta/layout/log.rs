@@ -1,4 +1,4 @@
-//! The forms of what the log and its snapshots hold.
+//! Serialised forms of Raft log entries and snapshot metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -46,7 +46,7 @@ pub(in crate::meta) struct VoteForm {
 }
 
 impl VoteForm {
-    /// The vote of those who follow an elected leader.
+    /// A committed vote for an elected leader.
     pub(in crate::meta) const fn committed(term: u64, node: u64) -> Self {
         Self { term, node, is_committed: true }
     }

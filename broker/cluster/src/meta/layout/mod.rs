@@ -1,7 +1,7 @@
-//! How consensus is laid out on disk and on the wire: this project's own forms, so that another
-//! version of openraft with other types reads the same bytes. Pure.
+//! Raft's disk and wire encoding, independent of openraft's types so that it survives upgrades.
+//! Pure.
 //!
-//! Everything is postcard behind a version byte. A form is never changed: a new one gets a new
+//! Each value is a version byte followed by postcard. Formats never change: a new format gets a new
 //! version, and the old one stays readable.
 
 mod log;
@@ -19,10 +19,10 @@ use serde::de::DeserializeOwned;
 
 pub(super) use log::{LogIdForm, SnapshotMetaForm, VoteForm};
 
-/// Version of every form here.
+/// The version of all these formats.
 const VERSION: u8 = 1;
 
-/// A type with a form of its own.
+/// A type with a stable serialised form.
 pub(super) trait Layout: Sized {
     type Form: Serialize + DeserializeOwned;
 
@@ -30,19 +30,19 @@ pub(super) trait Layout: Sized {
     fn from_form(form: Self::Form) -> io::Result<Self>;
 }
 
-/// Encodes a value in its form.
+/// Encodes a value through its serialised form.
 pub(super) fn encode<T: Layout>(value: &T) -> io::Result<Bytes> {
     encode_form(&value.to_form())
 }
 
-/// Decodes a value from its form; what the bytes are goes into the error.
+/// Decodes a value through its serialised form. `what` names it in errors.
 pub(super) fn decode<T: Layout>(what: &str, bytes: &[u8]) -> io::Result<T> {
     T::from_form(decode_form(what, bytes)?)
 }
 
-/// Encodes a type that is its own form.
+/// Encodes a directly serialisable type.
 pub(super) fn encode_form<T: Serialize>(form: &T) -> io::Result<Bytes> {
-    // A vector that grows behind the entries would copy all of them again.
+    // Size the buffer first, because growing it would copy all entries again.
     let length =
         postcard::serialize_with_flavor(form, Size::default()).map_err(io::Error::other)?;
     let mut bytes = Vec::with_capacity(1 + length);
@@ -50,7 +50,7 @@ pub(super) fn encode_form<T: Serialize>(form: &T) -> io::Result<Bytes> {
     postcard::to_io(form, bytes).map(Bytes::from).map_err(io::Error::other)
 }
 
-/// Decodes a type that is its own form; bytes behind it are left alone.
+/// Decodes a directly serialisable type, ignoring trailing bytes.
 pub(super) fn decode_form<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> io::Result<T> {
     match bytes.split_first() {
         Some((&VERSION, encoded)) => {

@@ -1,4 +1,4 @@
-//! The forms of what the members of the group ask each other.
+//! Serialised forms of Raft RPCs.
 
 use std::io;
 

@@ -1,12 +1,12 @@
-//! Which segments are worth a copy of what is alive in them. Pure.
+//! Selects message segments for compaction. Pure.
 
 use std::collections::BTreeSet;
 
-/// Sparse segments stay while they are less than this part of all. The oldest segment of a long stream
-/// is often sparse, and empties itself.
+/// Sparse segments are tolerated below this fraction of the total. The oldest segment of a long
+/// stream is often sparse, and empties without compaction.
 const SPARSE_SHARE: u64 = 16;
 
-/// A segment as a snapshot finds it.
+/// A segment's usage at snapshot time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Usage {
     pub(super) id: u64,
@@ -16,12 +16,12 @@ pub(super) struct Usage {
     pub(super) is_tainted: bool,
 }
 
-/// The most that one snapshot copies of so many bytes. The disk keeps that much room.
+/// The maximum that one snapshot compacts out of `bytes`. That much disk space is reserved.
 pub(super) fn budget(bytes: u64, segment_bytes: u64) -> u64 {
     (bytes / 8).max(segment_bytes).min(bytes / 2)
 }
 
-/// The segments to empty now, the cheapest first, and whether others wait for the next snapshot.
+/// Returns the segments to compact, cheapest first, and whether more remain.
 pub(super) fn choose(mut all: Vec<Usage>, segment_bytes: u64) -> (BTreeSet<u64>, bool) {
     let bytes = all.iter().map(|one| one.bytes).sum();
     let budget = budget(bytes, segment_bytes);

@@ -1,7 +1,7 @@
-//! Segments that are not what was written. IO. See ADR 23.
+//! Handles corrupt message segments. IO. See ADR 23.
 //!
-//! The next snapshot empties such a segment. Streams do without their damaged chunks until a peer has
-//! sent them. A damaged message of a queue stops the broker.
+//! The next snapshot evacuates a corrupt segment. Corrupt stream chunks are unavailable until
+//! repaired from a peer. A corrupt queued message stops the broker.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +14,7 @@ use broker_process::sync::lock;
 use super::{SegmentDamaged, Segments};
 
 impl Segments {
-    /// Has the next snapshot check what is alive in a segment, and move it to another.
+    /// Marks a segment so that the next snapshot verifies and relocates its live data.
     pub fn suspect(&self, id: u64) {
         if lock(&self.suspects).insert(id) {
             tracing::warn!(file = super::files::file_name(id), "a segment is missing or damaged");
@@ -22,7 +22,7 @@ impl Segments {
         self.ask_for_snapshot();
     }
 
-    /// Has a snapshot made soon, however short the log is.
+    /// Requests a snapshot soon, regardless of the log size.
     pub fn ask_for_snapshot(&self) {
         self.is_snapshot_asked.store(true, Relaxed);
         self.asked.notify_one();
@@ -33,7 +33,7 @@ impl Segments {
         self.asked.notified().await;
     }
 
-    /// Reads the blocks of suspects. A segment with a damaged message is reported, and leaves the set.
+    /// Verifies suspect segments. Any with a corrupt message is reported and removed from the set.
     pub(super) fn check_blocks(&self, blocks: &[Arc<Block>], suspects: &mut BTreeSet<u64>) {
         for block in blocks {
             if let Some(Placement { segment: id, extent }) = block.placement()
@@ -49,7 +49,7 @@ impl Segments {
         }
     }
 
-    /// The block at an offset of a segment, of which a snapshot lists so many bytes.
+    /// Opens the block at `offset` in a segment whose listed length is `bytes`.
     pub(super) fn open_block(&self, id: u64, bytes: u64, offset: u64) -> io::Result<Arc<Block>> {
         let mut table = lock(&self.table);
         let file: Arc<dyn ReadAt> = table.row(id).segment.clone();

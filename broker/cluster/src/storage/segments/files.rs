@@ -1,4 +1,4 @@
-//! The folder of the segment files. IO.
+//! File access for message segments. IO.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex};
 
 use broker_process::sync::lock;
 
-/// Files that stay open. The one that was opened first is closed for a further one.
+/// Maximum open files. The earliest opened is closed first.
 const OPEN_MAX: usize = 256;
 
-/// Files by identifier. Every call may block, and fails as the disk does.
+/// Segment files by ID. Every call may block or return a disk error.
 pub trait SegmentFiles: Debug + Send + Sync {
     /// The identifiers of all files.
     fn list(&self) -> io::Result<Vec<u64>>;
@@ -27,10 +27,10 @@ pub trait SegmentFiles: Debug + Send + Sync {
     /// Returns once the file and its name are durable.
     fn sync(&self, id: u64) -> io::Result<()>;
 
-    /// Cuts a file to so many bytes. `UnexpectedEof` if it has fewer.
+    /// Truncates a file to `bytes`. Returns `UnexpectedEof` if it is shorter.
     fn cut(&self, id: u64, bytes: u64) -> io::Result<()>;
 
-    /// Removes a file. One that doesn't exist is no error.
+    /// Removes a file, if it exists.
     fn remove(&self, id: u64) -> io::Result<()>;
 }
 
@@ -42,7 +42,7 @@ pub(super) fn file_name(id: u64) -> String {
 #[derive(Debug)]
 pub(super) struct Folder {
     path: PathBuf,
-    /// It stays open: a sync that failed for lack of a descriptor would count as a failed fsync.
+    /// Kept open, because running out of descriptors would otherwise count as a failed fsync.
     directory: File,
     open: Mutex<VecDeque<(u64, Arc<File>)>>,
 }

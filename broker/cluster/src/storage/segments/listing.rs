@@ -1,6 +1,6 @@
-//! Snapshots and the segments that they need. IO.
+//! The manifest of message segments that a snapshot references. IO.
 //!
-//! The content of a snapshot with links is `[state][listing as postcard][u64 bytes of the listing]`.
+//! Such a snapshot contains `[state][manifest as postcard][u64 manifest length]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -19,15 +19,15 @@ use crate::storage::{NewSnapshot, SnapshotContent, into_io, is_full};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Listing {
-    /// The bytes that are needed of each.
+    /// The required length of each segment.
     segments: BTreeMap<u64, u64>,
-    /// Those that may still hold erased messages.
+    /// Segments that may still contain erased messages.
     tainted: BTreeSet<u64>,
-    /// Segment and offset of each block, in the order that the links count in.
+    /// Segment and offset of each block, in the order that message references index them.
     blocks: Vec<(u64, u64)>,
 }
 
-/// How far the store was when a state was copied.
+/// The store's position when the state was copied.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
     spilled_bytes: u64,
@@ -35,7 +35,7 @@ pub struct Moment {
 }
 
 impl Listing {
-    /// The listing and the state in front of it; `None` for a snapshot that contains its messages.
+    /// Returns the manifest and the preceding state; `None` if messages are stored inline.
     fn read(content: &FileRange) -> io::Result<Option<(Self, FileRange)>> {
         if !StateSnapshot::is_linked(content)? {
             return Ok(None);
@@ -49,7 +49,7 @@ impl Listing {
 }
 
 impl Segments {
-    /// To be taken together with the copy of the state for a snapshot.
+    /// Call when copying the state for a snapshot.
     #[must_use]
     pub fn moment(&self) -> Moment {
         self.is_snapshot_asked.store(false, Relaxed);
@@ -91,7 +91,7 @@ impl Segments {
         self.complete(file.finish().map_err(into_io)?)
     }
 
-    /// The segments to compact, and whether there are more. None of them takes further blocks.
+    /// Seals and returns the segments to compact, and whether more remain.
     fn sparse(&self, blocks: &[Arc<Block>], moment: Moment) -> (BTreeSet<u64>, bool) {
         let mut table = lock(&self.table);
         let mut alive = BTreeMap::<u64, u64>::new();
@@ -105,7 +105,7 @@ impl Segments {
         let usage = table.rows.iter_mut().map(|(&id, row)| {
             let alive = alive.get(&id).copied().unwrap_or(0);
             row.is_tainted = (row.is_tainted || is_erased) && alive < row.bytes;
-            // The copy of the state knows nothing of what was written after it.
+            // The state copy does not cover data written after it was taken.
             let known = row.begun_at.map_or(u64::MAX, |at| moment.spilled_bytes.saturating_sub(at));
             Usage { id, bytes: row.bytes.min(known), alive, is_tainted: row.is_tainted }
         });
@@ -144,7 +144,7 @@ impl Segments {
         Ok(listing)
     }
 
-    /// Gives a snapshot its segments, and syncs them. It fails if this node lacks a byte of them.
+    /// Attaches and syncs a snapshot's segments. Fails if any is incomplete on this node.
     pub fn complete(&self, mut content: SnapshotContent) -> io::Result<SnapshotContent> {
         let Some((listing, _)) = Listing::read(content.range())? else { return Ok(content) };
         let mut listed = Vec::new();
@@ -163,7 +163,7 @@ impl Segments {
         Ok(content)
     }
 
-    /// As [`Self::complete`], for the snapshot that a starting node finds.
+    /// Like [`Self::complete`], for the snapshot found at startup.
     pub fn recover(&self, content: SnapshotContent) -> io::Result<SnapshotContent> {
         let Some((listing, _)) = Listing::read(content.range())? else { return Ok(content) };
         for (id, bytes) in listing.segments {
@@ -195,14 +195,14 @@ impl Segments {
             }
         };
         let blocks: Vec<_> = listing.blocks.iter().map(open).collect::<io::Result<_>>()?;
-        // Streams can do without a block, and queues can't.
+        // Streams tolerate a missing block, but queues do not.
         StateSnapshot::read_linked(&state, &blocks)
             .map_err(|error| damage.map_or_else(|| io::Error::other(error), io::Error::other))
     }
 
-    /// Puts a complete snapshot in the place of the one before.
+    /// Replaces the previous snapshot with a complete one.
     pub fn commit(&self, content: &SnapshotContent) -> io::Result<()> {
-        // After a failure, a start may find either of them.
+        // After a failure, a restart may find either snapshot.
         lock(&self.table).committed.extend_from_slice(&content.segments);
         content.replace_earlier().map_err(io::Error::other)?;
         let mut table = lock(&self.table);
@@ -212,7 +212,7 @@ impl Segments {
     }
 }
 
-/// For work that a full disk only puts off.
+/// Maps a full disk to `Ok(false)`, for work that can be postponed.
 fn had_room(result: io::Result<()>) -> io::Result<bool> {
     result.map(|()| true).or_else(|error| if is_full(&error) { Ok(false) } else { Err(error) })
 }

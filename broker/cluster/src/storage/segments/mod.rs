@@ -1,8 +1,8 @@
-//! The bodies of queued messages, in files that are only appended to. IO. See ADR 20.
+//! Append-only segment files for the bodies of queued messages. IO. See ADR 20.
 //!
-//! A message is written here at most once, and again only if most of its segment has gone. The log
-//! holds it until a snapshot does: that syncs the segments and lists them. A start cuts the files back
-//! to that list, and applies the log again.
+//! A message is written at most once, unless its segment is compacted. The Raft log keeps it until
+//! a snapshot syncs and lists the segments. Startup truncates the files to that manifest and
+//! replays the log.
 
 mod compaction;
 mod damage;
@@ -29,19 +29,19 @@ pub use listing::Moment;
 pub use spill::{SpillStats, SpillStore};
 use table::Table;
 
-/// The identifier of an empty file that has the next start read all segments.
+/// ID of an empty marker file that makes the next startup verify all segments.
 const DAMAGE_SEEN: u64 = 0;
 
-/// The part of a segment that a snapshot needs. The file stays for as long as this does.
+/// The part of a segment that a snapshot references. Keeps the file alive.
 #[derive(Debug, Clone)]
 pub struct Listed {
-    /// The same in the whole cluster: peers have the same bytes under it, or fewer.
+    /// Unique across the cluster: a peer's copy has the same bytes, or a prefix of them.
     pub id: u64,
     /// Its bytes.
     pub range: FileRange,
 }
 
-/// A segment is not what was written.
+/// A segment is missing or corrupt.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "segments/{} is missing, or damaged at byte {offset}: remove this broker from the cluster and \
@@ -53,7 +53,7 @@ pub struct SegmentDamaged {
 }
 
 impl Listed {
-    /// Reads all of it. Blocks.
+    /// Reads and verifies the whole range. Blocks.
     ///
     /// # Errors
     /// [`SegmentDamaged`], or the reason why the file can't be opened.
@@ -64,18 +64,18 @@ impl Listed {
     }
 }
 
-/// A node's queued messages. Whatever returns an [`io::Result`] may block, and fails as the disk does.
+/// A node's queued messages. Methods that return an [`io::Result`] may block on the disk.
 #[derive(Debug)]
 pub struct Segments {
     cache: Cache,
     files: Arc<dyn SegmentFiles>,
-    /// Held while the disk works, so the cluster thread never takes it.
+    /// Held during disk I/O, so the cluster thread never takes it.
     table: Mutex<Table>,
     segment_bytes: u64,
     stats: Arc<SpillStats>,
     erasures: AtomicU64,
     is_compacting: AtomicBool,
-    /// The segments that the next snapshot checks and empties.
+    /// The segments that the next snapshot verifies and evacuates.
     suspects: Mutex<BTreeSet<u64>>,
     is_snapshot_asked: AtomicBool,
     asked: Notify,
@@ -83,8 +83,8 @@ pub struct Segments {
 }
 
 impl Segments {
-    /// The store of these files. None counts until a snapshot lists it. A segment takes no more
-    /// from `segment_bytes` on. `random` keeps its identifiers apart from those of all other processes.
+    /// Opens the store. Existing files are ignored until a snapshot lists them. Segments are sealed
+    /// at `segment_bytes`. `random` makes segment IDs unique across processes.
     pub fn open(files: Arc<dyn SegmentFiles>, segment_bytes: u64, random: u64) -> io::Result<Self> {
         let stats = Arc::<SpillStats>::default();
         let mut table = Table::new(Arc::clone(&files), Arc::clone(&stats), random);
@@ -109,13 +109,13 @@ impl Segments {
         })
     }
 
-    /// What is kept where.
+    /// Memory and disk usage.
     #[must_use]
     pub const fn stats(&self) -> &Arc<SpillStats> {
         &self.stats
     }
 
-    /// Moves the oldest messages to disk until at most so many bytes are in memory.
+    /// Spills the oldest messages to disk until at most `cached_bytes_max` remain in memory.
     pub fn spill(&self, cached_bytes_max: u64) -> io::Result<()> {
         while self.stats.cached_bytes.load(Relaxed) > cached_bytes_max {
             let mut table = lock(&self.table);
@@ -131,7 +131,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Takes bytes of a peer's segment, if they are the next ones. Says how many this node has.
+    /// Appends a peer's segment data if `offset` is the local length. Returns the new length.
     pub fn receive(&self, id: u64, offset: u64, bytes: &[u8]) -> io::Result<u64> {
         let mut table = lock(&self.table);
         if table.row(id).is_short {
@@ -149,7 +149,7 @@ impl Segments {
         self.erasures.load(Relaxed)
     }
 
-    /// The room that the next snapshot may need for segments.
+    /// The disk space that the next snapshot may need for segments.
     #[must_use]
     pub fn room_needed(&self) -> u64 {
         let copied = compaction::budget(self.stats.disk_bytes.load(Relaxed), self.segment_bytes);
@@ -162,7 +162,7 @@ impl Segments {
         self.is_compacting.load(Relaxed) || self.is_snapshot_asked.load(Relaxed)
     }
 
-    /// Waits until a message can't be read back, and says why. The broker must then stop. Cancel-safe.
+    /// Waits for a message read failure and returns it. The broker must then stop. Cancel-safe.
     pub async fn failure(&self) -> String {
         let mut lost = self.lost.subscribe();
         match lost.wait_for(Option::is_some).await {
@@ -180,7 +180,7 @@ impl MessageStore for Segments {
 
     fn lost(&self, lost: &MessageLost) {
         if self.lost.borrow().is_none() {
-            // Without the file, the next process meets the damage when this one did.
+            // Without the marker, the next process would find the corruption just as late.
             let _ = self.files.write(DAMAGE_SEEN, 0, &[]);
             self.lost.send_replace(Some(broker_process::telemetry::Chain(lost).to_string()));
         }

@@ -14,37 +14,35 @@ use broker_process::vital;
 use super::Segments;
 use super::files::Folder;
 
-/// Bytes after which a file takes no more.
+/// Size at which a segment is sealed.
 const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// Bytes above the cache's limit from which the disk counts as too slow for what comes.
+/// Cache overshoot at which the disk counts as too slow for the incoming messages.
 const MARGIN_BYTES: u64 = 16 << 20;
 
-/// Wait before another try to write where there was no room.
+/// Retry delay while the disk is full.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// What a queued message takes of memory wherever its bytes are, about: its place in the queue, and
-/// what says where it is.
+/// Approximate memory overhead per queued message: its queue slot and its location.
 const MESSAGE_COST_BYTES: u64 = 32;
 
-/// What is in memory and on disk now, and what was written.
+/// Memory usage, disk usage and write counters.
 #[derive(Debug, Default)]
 pub struct SpillStats {
-    /// Bytes of messages in memory, with what each costs beside.
+    /// Bytes of cached messages, including overhead.
     pub cached_bytes: Arc<AtomicU64>,
     /// Bytes written since the start.
     pub spilled_bytes: AtomicU64,
-    /// Files.
+    /// Number of segment files.
     pub segments: AtomicU64,
-    /// Their bytes.
+    /// Total size of the segment files.
     pub disk_bytes: AtomicU64,
-    /// Writes that failed, mostly as the disk was full.
+    /// Failed writes, usually because the disk was full.
     pub failures: AtomicU64,
 }
 
 impl SpillStats {
-    /// What queues take of memory, in bytes, about, that hold so many messages and bytes: only what is
-    /// in the cache, and what says where the others are.
+    /// Estimates the memory used by queues of this size: cached bodies plus per-message overhead.
     #[must_use]
     pub fn memory_bytes(&self, messages: u64, bytes: u64) -> u64 {
         let cached = self.cached_bytes.load(Ordering::Relaxed).min(bytes);
@@ -52,8 +50,8 @@ impl SpillStats {
     }
 }
 
-/// Keeps the newest messages in memory and moves the others to files. A clone is the same one; the
-/// thread ends with the last.
+/// Caches the newest messages and spills the rest to disk. Clones share one thread, which stops
+/// when the last is dropped.
 #[derive(Debug, Clone)]
 pub struct SpillStore {
     segments: Arc<Segments>,
@@ -69,11 +67,11 @@ struct Thread {
 }
 
 impl SpillStore {
-    /// Opens the folder, which must exist, and starts the thread. So many bytes of messages stay in
-    /// memory. `random` is as at [`Segments::open`].
+    /// Opens an existing directory and starts the spill thread, caching up to `cache_bytes_max`.
+    /// For `random`, see [`Segments::open`].
     ///
     /// # Errors
-    /// The folder can't be read, or the thread not be started.
+    /// The directory cannot be read, or the thread cannot be started.
     pub fn open(directory: &Path, cache_bytes_max: u64, random: u64) -> io::Result<Self> {
         let files = Arc::new(Folder::new(directory)?);
         let segments = Arc::new(Segments::open(files, SEGMENT_BYTES, random)?);
@@ -129,7 +127,7 @@ impl Drop for Thread {
         let Some(handle) = self.handle.take() else { return };
         handle.thread().unpark();
         if handle.join().is_err() {
-            tracing::error!("the thread that moves messages to disk panicked");
+            tracing::error!("the spill thread panicked");
         }
     }
 }
@@ -137,7 +135,7 @@ impl Drop for Thread {
 fn run(segments: &Segments, cache_bytes_max: u64, is_closed: &AtomicBool) {
     let mut is_failing = false;
     while !is_closed.load(Ordering::Acquire) {
-        // Some more than must be, so that there is not always a little to do.
+        // Spill below the limit, to avoid constant small writes.
         let Err(error) = segments.spill(cache_bytes_max / 4 * 3) else {
             is_failing = false;
             thread::park();
@@ -145,7 +143,7 @@ fn run(segments: &Segments, cache_bytes_max: u64, is_closed: &AtomicBool) {
         };
         segments.stats.failures.fetch_add(1, Ordering::Relaxed);
         if !std::mem::replace(&mut is_failing, true) {
-            tracing::warn!(%error, "queued messages stay in memory: they can't be written");
+            tracing::warn!(%error, "cannot write queued messages to disk: keeping them in memory");
         }
         thread::sleep(RETRY_PAUSE);
     }

@@ -1,4 +1,4 @@
-//! The segments that a node has, and the one that it appends to. IO, through [`SegmentFiles`].
+//! The table of a node's message segments, including the active one. IO, through [`SegmentFiles`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,10 +10,10 @@ use broker_core::stored::{Block, ReadAt, is_damage};
 use super::files::SegmentFiles;
 use super::{Listed, SpillStats};
 
-/// Bytes after which a file is synced: the log, which syncs too, is not to wait for many at once.
+/// Bytes between fsyncs, so that a large flush does not stall the write-ahead log.
 const SYNC_BYTES: u64 = 8 << 20;
 
-/// A file of extents. It stays for as long as a block or a snapshot holds this.
+/// A file of extents, kept while a block or snapshot references it.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) id: u64,
@@ -33,27 +33,27 @@ impl ReadAt for Segment {
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) segment: Arc<Segment>,
-    /// The bytes that count. They never change, and whatever lies behind them is overwritten.
+    /// Length of the valid, immutable prefix. Data beyond it is overwritten.
     pub(super) bytes: u64,
     synced: u64,
-    /// [`SpillStats::spilled_bytes`] when this process began it; `None` if another did.
+    /// [`SpillStats::spilled_bytes`] at creation; `None` if another process created it.
     pub(super) begun_at: Option<u64>,
     /// It may hold erased messages.
     pub(super) is_tainted: bool,
-    /// A peer's snapshot that is on its way needs it.
+    /// An incoming snapshot references it.
     pub(super) is_awaited: bool,
-    /// The start found its file missing, or shorter than the snapshot says.
+    /// At startup, the file was missing or shorter than the snapshot requires.
     pub(super) is_short: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Table {
     pub(super) rows: BTreeMap<u64, Row>,
-    /// The segment that takes the next extent. Only the process that began one appends to it.
+    /// The segment being appended to. Only the process that created a segment appends to it.
     pub(super) active: Option<u64>,
-    /// What the snapshot on the disk lists.
+    /// The segments referenced by the snapshot on disk.
     pub(super) committed: Vec<Listed>,
-    /// The erasures that the rows show.
+    /// The number of erasures reflected in the rows.
     pub(super) erasures: u64,
     last_id: u64,
     has_sync_failed: bool,
@@ -76,7 +76,7 @@ impl Table {
         }
     }
 
-    /// A segment's row. A new one is empty.
+    /// Returns a segment's row, creating an empty one if necessary.
     pub(super) fn row(&mut self, id: u64) -> &mut Row {
         self.rows.entry(id).or_insert_with(|| {
             self.stats.segments.fetch_add(1, Relaxed);
@@ -93,7 +93,7 @@ impl Table {
         })
     }
 
-    /// Takes over what an earlier process made durable.
+    /// Adopts a segment that an earlier process made durable.
     pub(super) fn adopt(&mut self, id: u64, bytes: u64) -> io::Result<()> {
         let is_short = match self.files.cut(id, bytes) {
             Err(error) if !is_damage(&error) => return Err(error),
@@ -105,7 +105,7 @@ impl Table {
         Ok(())
     }
 
-    /// Adds bytes to a segment, and says where.
+    /// Appends to a segment and returns the offset.
     pub(super) fn append(&mut self, id: u64, bytes: &[u8]) -> io::Result<u64> {
         let Row { bytes: offset, synced, .. } = *self.row(id);
         if offset - synced >= SYNC_BYTES {
@@ -117,7 +117,7 @@ impl Table {
         Ok(offset)
     }
 
-    /// Moves a block to the end of the active segment. After a failure it is where it was.
+    /// Moves a block to the end of the active segment. On failure, the block is unchanged.
     pub(super) fn take_block(&mut self, block: &Block, segment_bytes: u64) -> io::Result<()> {
         if let Some(id) = self.active
             && self.row(id).bytes >= segment_bytes
@@ -138,7 +138,7 @@ impl Table {
         Ok(())
     }
 
-    /// Makes a segment durable. A failed fsync may have dropped its pages, so no later one counts.
+    /// Syncs a segment. A failed fsync may have dropped pages, so all later ones fail too.
     pub(super) fn sync(&mut self, id: u64) -> io::Result<()> {
         if self.has_sync_failed {
             return Err(io::Error::other("an earlier fsync of a segment failed"));
@@ -153,7 +153,7 @@ impl Table {
         Ok(())
     }
 
-    /// Removes one segment that nobody holds; false if there is none.
+    /// Removes one unreferenced segment; false if there is none.
     pub(super) fn remove_unused(&mut self) -> io::Result<bool> {
         let is_unused = |row: &&Row| !row.is_awaited && Arc::strong_count(&row.segment) == 1;
         let Some(row) = self.rows.values().find(is_unused) else { return Ok(false) };

@@ -1,4 +1,4 @@
-//! What the registry asks of the hub. Pure data.
+//! Actions that the claim registry emits for the hub. Pure data.
 
 use crate::claim::Claim;
 use crate::claim::message::{ToArbiter, ToPeer};
@@ -13,69 +13,70 @@ pub struct WorkerIndex(pub u8);
 pub struct ConnectionPlace {
     /// Its worker.
     pub worker: WorkerIndex,
-    /// Its number there.
+    /// Its ID within that worker.
     pub connection: ConnectionId,
 }
 
-/// Names a [`NodeAction::TakeOver`] in its answer.
+/// Correlates a [`NodeAction::TakeOver`] with its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What a connection is told on its claim.
+/// The result of a connection's claim request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClaimAnswer<S> {
-    /// The identifier is its own.
+    /// The connection owns the client ID.
     Granted {
         /// The claim.
         claim: Claim,
-        /// The earlier session, where there was one.
+        /// The previous session, if any.
         session: Option<S>,
     },
-    /// A newer connection wants it.
+    /// A newer connection has requested the client ID.
     Superseded,
-    /// It has gone itself, before the arbiter answered.
+    /// The connection closed before the arbiter responded.
     Withdrawn,
-    /// There is no arbiter to ask, or it did not answer in time.
+    /// There is no arbiter, or the request timed out.
     Unavailable,
 }
 
-/// What the hub is to do. Actions are in order.
+/// An action for the hub. Actions must run in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeAction<S> {
     /// Send to the arbiter, on this node or another.
     ToArbiter {
         /// The arbiter's node.
         leader: NodeId,
-        /// What to send.
+        /// The message.
         message: ToArbiter,
     },
     /// Send to another node.
     ToPeer {
         /// The node.
         node: NodeId,
-        /// What to send.
+        /// The message.
         message: ToPeer<S>,
     },
-    /// Have a worker let go of the identifier, then call [`NodeClaims::extracted`](super::NodeClaims::extracted).
+    /// Make a worker release the client ID, then call
+    /// [`NodeClaims::extracted`](super::NodeClaims::extracted).
     TakeOver {
         /// The worker.
         worker: WorkerIndex,
-        /// The identifier.
+        /// The client ID.
         client_id: ClientId,
         /// The newer claim.
         claim: Claim,
         /// Whether the session is to be discarded.
         clean_start: bool,
-        /// Names it in the answer.
+        /// Correlates the response.
         ticket: Ticket,
     },
     /// Answer a connection's claim.
     Answer {
         /// The connection.
         place: ConnectionPlace,
-        /// What it claimed.
+        /// The requested client ID.
         client_id: ClientId,
-        /// What came of it.
+        /// The result.
         answer: ClaimAnswer<S>,
     },
 }

@@ -1,9 +1,8 @@
-//! Granting without the arbiter, while the node is cut off from the cluster and serves all the same.
-//! Pure.
+//! Local claim grants, for a node that keeps serving while partitioned from the cluster. Pure.
 //!
-//! Such a claim is below all that an arbiter grants: where the cluster has let the same identifier in
-//! meanwhile, that connection stays when the node is back, and this one is told to go. Among
-//! themselves they are ordered by time.
+//! A local claim ranks below all arbiter claims. If the cluster admitted the same client ID during
+//! the partition, the local connection is closed when the node rejoins. Local claims are ordered by
+//! time.
 
 use super::NodeClaims;
 use crate::claim::message::ToArbiter;
@@ -13,21 +12,20 @@ use crate::types::{ClientId, Millis};
 /// No arbiter has this term.
 const TERM: u64 = 0;
 
-/// Most claims of an arbiter that were replaced while alone and are told when it is back; what is
-/// beyond may cost a client its connection then.
+/// Maximum arbiter claims replaced during a partition that are released on rejoining. Beyond this,
+/// a client may be disconnected when the node rejoins.
 const LET_GO_MAX: usize = 100_000;
 
-/// What a node that is alone remembers.
+/// The claim state of a partitioned node.
 #[derive(Debug, Default)]
 pub(super) struct Alone {
     is_alone: bool,
-    /// Arbiter's claims that are held no more, which it has not heard of.
+    /// Arbiter claims whose release has not been reported yet.
     let_go: Vec<(ClientId, Claim)>,
 }
 
 impl<S> NodeClaims<S> {
-    /// Whether the node grants identifiers itself, as it can't reach the arbiter and is to serve
-    /// nevertheless.
+    /// Enables local grants, for a node that must serve without reaching the arbiter.
     pub fn set_alone(&mut self, is_alone: bool) {
         self.alone.is_alone = is_alone;
     }
@@ -36,7 +34,7 @@ impl<S> NodeClaims<S> {
         self.alone.is_alone
     }
 
-    /// Grants what a connection waits for, once those that can be reached have let go.
+    /// Grants a pending claim locally, once the reachable holders have released it.
     pub(super) fn grant_alone(&mut self, now: Millis, client_id: &ClientId) {
         let claim = Claim { term: TERM, seq: self.next_request };
         self.next_request += 1;
@@ -51,8 +49,7 @@ impl<S> NodeClaims<S> {
         self.start_taking(now, client_id, claim, reachable);
     }
 
-    /// Tells the arbiter, which is back, of a slice of its claims that were replaced meanwhile. True
-    /// when it knows all.
+    /// Releases a batch of the claims replaced during the partition. Returns true when done.
     pub(super) fn tell_let_go(&mut self) -> bool {
         let left = self.alone.let_go.len().saturating_sub(STEP_CLAIMS_MAX);
         for (client_id, claim) in self.alone.let_go.split_off(left) {

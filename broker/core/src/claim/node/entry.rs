@@ -1,4 +1,4 @@
-//! What the registry remembers of one identifier. Pure.
+//! The claim registry's entry for one client ID. Pure.
 
 use super::action::{ConnectionPlace, WorkerIndex};
 use crate::claim::Claim;
@@ -9,7 +9,7 @@ use crate::types::{ClientId, Millis, NodeId};
 #[derive(Debug)]
 pub(super) struct Entry<S> {
     pub(super) held: Option<Held>,
-    /// Boxed: few identifiers have one, and every one has an entry.
+    /// Boxed, because few entries have a pending claim.
     pub(super) pending: Option<Box<Pending<S>>>,
 }
 
@@ -17,7 +17,7 @@ pub(super) struct Entry<S> {
 pub(super) struct Held {
     pub(super) worker: WorkerIndex,
     pub(super) claim: Claim,
-    /// Lends `Option<Held>` its tag, which saves eight bytes for each identifier.
+    /// Gives `Option<Held>` a niche, which saves eight bytes per client ID.
     _tag: bool,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Pending<S> {
     pub(super) place: ConnectionPlace,
     pub(super) clean_start: bool,
     pub(super) phase: Phase<S>,
-    /// Grants below this one come too late: another node has taken the identifier over since.
+    /// Grants below this claim are stale: another node has since taken over the client ID.
     pub(super) fence: Claim,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Pending<S> {
 pub(super) enum Phase<S> {
     /// Waits for the arbiter's answer.
     Asked { request: RequestId, deadline: Millis },
-    /// Granted; waits for those before to let go.
+    /// Granted; waits for the previous holders to release the client ID.
     Taking(Taking<S>),
 }
 
@@ -59,7 +59,7 @@ pub(super) enum Whom {
     Here,
     /// Another node.
     Peer(NodeId),
-    /// Nobody; the claim that was held is released.
+    /// No recipient: the claim is released.
     Nobody { held: Claim },
 }
 
@@ -68,7 +68,7 @@ impl<S> Entry<S> {
         Self { held: None, pending: None }
     }
 
-    /// A grant below `claim` that is still on its way must not make a connection live.
+    /// Prevents an in-flight grant below `claim` from making a connection live.
     pub(super) fn fence_pending(&mut self, claim: Claim) {
         if let Some(pending) = &mut self.pending {
             pending.fence = pending.fence.max(claim);

@@ -1,4 +1,4 @@
-//! From the arbiter's answer to a live connection. Pure.
+//! Handling of a grant, from the arbiter's response until the connection is live. Pure.
 
 use super::NodeClaims;
 use super::action::ClaimAnswer;
@@ -24,7 +24,7 @@ impl<S> NodeClaims<S> {
         let is_valid = request >= self.report.requests_below;
         let Some(entry) = self.entries.get_mut(&client_id).filter(|it| is_valid && asked(it))
         else {
-            // The connection has gone or been told something else meanwhile.
+            // The connection has closed or has already received another result.
             self.tell_arbiter(ToArbiter::Release { client_id, claim });
             return;
         };
@@ -40,7 +40,7 @@ impl<S> NodeClaims<S> {
         self.start_taking(now, &client_id, claim, previous);
     }
 
-    /// Asks all that may hold the identifier to let go of it.
+    /// Asks all possible holders to release the client ID.
     pub(super) fn start_taking(
         &mut self,
         now: Millis,
@@ -79,7 +79,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// The connection goes live with what has been taken over.
+    /// Completes the takeover and makes the connection live.
     pub(super) fn finish_taking(&mut self, client_id: &ClientId) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         let pending = entry.pending.take().map(|pending| *pending);

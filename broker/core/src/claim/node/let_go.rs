@@ -1,4 +1,4 @@
-//! Letting go of an identifier that a newer claim names, and the answers to such requests. Pure.
+//! Release of a client ID to a newer claim: takeovers, their responses and revocations. Pure.
 
 use super::NodeClaims;
 use super::action::{ClaimAnswer, NodeAction, Ticket, WorkerIndex};
@@ -8,7 +8,7 @@ use crate::claim::message::{ToArbiter, ToPeer};
 use crate::types::{ClientId, NodeId};
 
 impl<S> NodeClaims<S> {
-    /// Another node has a newer claim and wants what is held here.
+    /// Handles a takeover request from a node with a newer claim.
     pub(super) fn take_over(
         &mut self,
         node: NodeId,
@@ -32,7 +32,7 @@ impl<S> NodeClaims<S> {
         self.send(node, ToPeer::TakenOver { client_id, claim, session: None });
     }
 
-    /// An answer to a take-over that this node asked for, or of its own worker.
+    /// Handles a takeover response from a peer or a local worker.
     pub(super) fn taken_over(
         &mut self,
         node: NodeId,
@@ -49,7 +49,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// The identifier is live elsewhere under `claim`: what is older here goes.
+    /// Releases local claims older than `claim`, which is live elsewhere.
     pub(super) fn revoke(&mut self, client_id: &ClientId, claim: Claim) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         entry.fence_pending(claim);
@@ -60,8 +60,8 @@ impl<S> NodeClaims<S> {
         self.supersede_taking(client_id, claim);
     }
 
-    /// Ends a take-over that a newer claim has overtaken. What it would still have got is lost; the
-    /// arbiter makes one grant at a time, so this takes an unreachable node or a new leader.
+    /// Aborts a superseded takeover, losing any session still in transit. The arbiter serialises
+    /// grants, so this happens only with an unreachable node or a new leader.
     fn supersede_taking(&mut self, client_id: &ClientId, newer: Claim) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         let overtaken = |pending: &mut Box<Pending<S>>| match &pending.phase {

@@ -1,4 +1,4 @@
-//! A node's registry of Client Identifiers: who holds them here, who waits for them. Pure.
+//! A node's registry of held and pending client ID claims. Pure.
 
 mod action;
 mod alone;
@@ -18,7 +18,7 @@ use crate::types::{ClientId, Millis, NodeId};
 
 pub use self::action::{ClaimAnswer, ConnectionPlace, NodeAction, Ticket, WorkerIndex};
 
-/// The registry. `S` is a session's state, which passes through unread.
+/// The claim registry. `S` is opaque session state.
 #[derive(Debug)]
 pub struct NodeClaims<S> {
     node: NodeId,
@@ -29,7 +29,7 @@ pub struct NodeClaims<S> {
     next_ticket: u64,
     entries: BTreeMap<ClientId, Entry<S>>,
     extracting: BTreeMap<Ticket, Extraction>,
-    /// When something may be due, in order; an entry that has moved on is skipped.
+    /// Deadlines, in order. Obsolete entries are skipped.
     deadlines: VecDeque<(Millis, ClientId)>,
     taking_deadlines: VecDeque<(Millis, ClientId, Claim)>,
     actions: Vec<NodeAction<S>>,
@@ -62,30 +62,30 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// Takes what is to be done, in order.
+    /// Drains the pending actions, in order.
     pub fn take_actions(&mut self) -> Vec<NodeAction<S>> {
         std::mem::take(&mut self.actions)
     }
 
-    /// Identifiers that are held here, with the claim and the worker.
+    /// The client IDs held on this node, each with its claim and worker.
     pub fn held(&self) -> impl Iterator<Item = (&ClientId, Claim, WorkerIndex)> {
         let held = |(id, entry): (_, &Entry<S>)| entry.held.map(|h| (id, h.claim, h.worker));
         self.entries.iter().filter_map(held)
     }
 
-    /// Identifiers that are held or waited for here.
+    /// Number of held or pending client IDs.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nothing is held or waited for here.
+    /// Whether no client ID is held or pending.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Whether a claim of this identifier would add one beyond `max`.
+    /// Whether claiming this client ID would exceed `max` entries.
     #[must_use]
     pub fn would_exceed(&self, client_id: &ClientId, max: u32) -> bool {
         self.len() >= max as usize && !self.entries.contains_key(client_id)
@@ -97,7 +97,7 @@ impl<S> NodeClaims<S> {
         self.entries.values().filter(|entry| entry.pending.is_some()).count()
     }
 
-    /// A connection claims an identifier. An earlier one that still waits for it is superseded.
+    /// Requests a client ID for a connection, superseding any pending request for it.
     pub fn claim(
         &mut self,
         now: Millis,
@@ -131,8 +131,8 @@ impl<S> NodeClaims<S> {
         self.send_request(request, client_id.clone());
     }
 
-    /// The connection is gone that claimed an identifier. Where the arbiter has not answered yet,
-    /// what it grants is released: it ends no live connection for one that is not there.
+    /// Cancels the request of a closed connection. A grant that arrives later is released, so that
+    /// it does not displace a live connection.
     pub fn withdraw(&mut self, place: ConnectionPlace, client_id: &ClientId) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         let waits = |pending: &mut Box<Pending<S>>| {
@@ -144,7 +144,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// A worker's session is gone. Ignored unless it is held under exactly this claim.
+    /// Releases the claim of an ended session. Ignored unless `claim` matches exactly.
     pub fn release(&mut self, client_id: &ClientId, claim: Claim) {
         let Some(entry) = self.entries.get_mut(client_id) else { return };
         if entry.held.is_none_or(|held| held.claim != claim) {
@@ -155,7 +155,7 @@ impl<S> NodeClaims<S> {
         self.tell_arbiter(ToArbiter::Release { client_id: client_id.clone(), claim });
     }
 
-    /// The worker has let go, as [`NodeAction::TakeOver`] asked.
+    /// Handles a worker's response to [`NodeAction::TakeOver`].
     pub fn extracted(&mut self, ticket: Ticket, session: Option<S>) {
         let Some(Extraction { client_id, claim, whom }) = self.extracting.remove(&ticket) else {
             return;
@@ -171,8 +171,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// Who leads, and its term, has changed; `None` while nobody is known to. News of a term
-    /// before the known one is ignored.
+    /// Updates the leader and its term (`None` if unknown). Older terms are ignored.
     pub fn leader_changed(&mut self, now: Millis, leader: Option<(NodeId, u64)>) {
         let is_older = |(known, new): ((NodeId, u64), (NodeId, u64))| new.1 < known.1;
         if self.leader == leader || self.leader.zip(leader).is_some_and(is_older) {
@@ -199,10 +198,10 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// The link to `node` is down: nobody waits for it any longer.
+    /// Handles a lost link: takeovers stop waiting for `node`.
     pub fn link_down(&mut self, node: NodeId) {
         self.linked.remove(&node);
-        // A late look is harmless, so they go with the time-outs, a slice at a time.
+        // A delay is harmless, so these are checked in batches with the timeouts.
         self.unlinked = self.taking_deadlines.iter().map(|(_, id, _)| id.clone()).collect();
         self.give_up_unlinked();
     }
@@ -219,7 +218,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// A message of the arbiter on `node`.
+    /// Handles a message from the arbiter on `node`.
     pub fn handle_arbiter(&mut self, now: Millis, node: NodeId, message: FromArbiter) {
         match message {
             FromArbiter::AskReport { term } => {
@@ -243,7 +242,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// A message of another node's registry.
+    /// Handles a message from another node's registry.
     pub fn handle_peer(&mut self, node: NodeId, message: ToPeer<S>) {
         match message {
             ToPeer::TakeOver { client_id, claim, clean_start } => {
@@ -255,7 +254,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// When [`Self::handle_timeout`] wants to be called; may be early. Ask again after each call.
+    /// When to call [`Self::handle_timeout`]; may be early. Any call may change it.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let asked = self.deadlines.front().map(|(due, _)| *due);
@@ -263,7 +262,7 @@ impl<S> NodeClaims<S> {
         asked.into_iter().chain(taking).chain(self.unlinked.front().map(|_| Millis(0))).min()
     }
 
-    /// Gives up a slice of what has been waited for long enough.
+    /// Times out a batch of overdue requests and takeovers.
     pub fn handle_timeout(&mut self, now: Millis) {
         self.give_up_unlinked();
         for _ in 0..STEP_CLAIMS_MAX {

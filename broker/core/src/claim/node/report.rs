@@ -1,4 +1,4 @@
-//! What the registry tells the arbiter. Pure.
+//! Reporting of a node's claims to the arbiter. Pure.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -10,26 +10,26 @@ use crate::claim::message::{Holding, RequestId, ToArbiter};
 use crate::claim::{REPORT_PART_MAX, STEP_CLAIMS_MAX};
 use crate::types::{ClientId, NodeId};
 
-/// Bytes of identifiers at which a part ends. One identifier may have 65,535.
+/// Soft limit on client ID bytes per part. One client ID may have 65,535 bytes.
 const PART_BYTES: usize = 128 << 10;
 
-/// How far the node is with telling the leader.
+/// The progress of a report to the leader.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     /// Where the next part begins; `None` after the last one.
     next: Option<Bound<ClientId>>,
-    /// Answers to requests below this number count no longer.
+    /// Responses to requests below this number are stale.
     pub(super) requests_below: RequestId,
-    /// The leader has not entered the latest part yet.
+    /// The leader has not acknowledged the latest part yet.
     pub(super) is_unanswered: bool,
     /// Requests wait for the last part: a leader of an earlier version denies them until then.
     holds_requests: bool,
-    /// Identifiers that are still to be asked for again.
+    /// Client IDs whose requests must be resent.
     unasked: VecDeque<ClientId>,
 }
 
 impl<S> NodeClaims<S> {
-    /// Begins to tell the leader all that is held, and to ask again for all that is pending.
+    /// Starts reporting all held claims and resending all pending requests.
     pub(super) fn report(&mut self) {
         if self.reachable_leader().is_some() {
             self.report = Report { next: Some(Bound::Unbounded), ..Report::default() };
@@ -38,18 +38,18 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// The leader, while [`Self::step`] has something for it.
+    /// The leader, while [`Self::step`] has messages for it.
     #[must_use]
     pub fn reports_to(&self) -> Option<NodeId> {
         let has_steps = self.report.next.is_some() || !self.report.unasked.is_empty();
         has_steps.then(|| self.reachable_leader()).flatten().map(|(leader, _)| leader)
     }
 
-    /// Sends the next part of the report, and a slice of the requests. `is_paced`: the leader answers
-    /// each part, and the next one waits for that.
+    /// Sends the next report part and a batch of requests. With `is_paced`, each part waits for the
+    /// leader to acknowledge the previous one.
     pub fn step(&mut self, is_paced: bool) {
         let Some((_, term)) = self.reachable_leader() else { return };
-        // Otherwise the arbiter would revoke what has replaced these claims.
+        // Otherwise the arbiter would revoke the claims that replaced them.
         if !self.tell_let_go() {
             return;
         }
@@ -69,7 +69,7 @@ impl<S> NodeClaims<S> {
         }
     }
 
-    /// The leader has denied a request for want of a report.
+    /// Handles a request that the leader denied because it has no report.
     pub(super) fn report_missed(&mut self) {
         match self.report.next {
             Some(_) => self.report.holds_requests = true,
@@ -89,7 +89,7 @@ impl<S> NodeClaims<S> {
         let mut held = part_of(&mut rest);
         let next = rest.next().map(|(client_id, _)| client_id);
         if let Some(next) = next.filter(|_| first) {
-            // The arbiter grants from the first part on, and must know the take-overs under way.
+            // Grants start after the first part, so it must list the takeovers in progress.
             let taking = self.taking_deadlines.iter().take(REPORT_PART_MAX);
             let later = taking.filter(|(_, client_id, _)| client_id >= next);
             held.extend(part_of(later.filter_map(|(_, id, _)| self.entries.get_key_value(id))));
@@ -112,8 +112,7 @@ impl<S> NodeClaims<S> {
         self.leader.filter(|(node, _)| self.linked.contains(node))
     }
 
-    /// Nothing is sent while the leader is unknown or out of reach: the report that follows says
-    /// it all.
+    /// Drops the message if the leader is unknown or unreachable: the next report covers it.
     pub(super) fn tell_arbiter(&mut self, message: ToArbiter) {
         if let Some((leader, _)) = self.reachable_leader() {
             self.actions.push(NodeAction::ToArbiter { leader, message });

@@ -1,4 +1,4 @@
-//! A durable session begins its time on a connection, and ends it.
+//! Attaches durable sessions to connections, and detaches them.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::state::{AttachForm, MessageForm, Operation, SessionView, WillForm, pa
 use crate::topic::is_shared;
 use crate::types::{ClientId, ConnectionId, Millis};
 
-/// A client whose CONNACK waits for the state.
+/// A client whose CONNACK waits for the replicated state.
 #[derive(Debug)]
 pub(in crate::engine) struct Arrival {
     connection: ConnectionId,
@@ -31,7 +31,7 @@ pub(in crate::engine) struct Arrival {
 }
 
 impl Engine {
-    /// The durable session is no more, or not known to be.
+    /// Handles the outcome of a proposal to discard a durable session.
     pub(super) fn discarded(&mut self, now: Millis, arrival: Arrival, verdict: Verdict) {
         let refusal = match verdict {
             Verdict::Done => None,
@@ -42,7 +42,7 @@ impl Engine {
         }
     }
 
-    /// Asks for the session; CONNACK leaves when this node has it.
+    /// Proposes an Attach. CONNACK is sent once this node has applied it.
     pub(in crate::engine) fn propose_attach(
         &mut self,
         id: ConnectionId,
@@ -60,7 +60,7 @@ impl Engine {
         let options = self.listeners().options_of(slot_of(id));
         let subscriptions =
             self.auto_subscriptions_of(options, pending.client_id.as_str(), username.as_deref());
-        // Whoever publishes is to know of a new Subscription before the client is told of it.
+        // All brokers must know a new subscription before it is confirmed to the client.
         let reach = match subscriptions.is_empty() {
             true => Reach::AppliedHere,
             false => Reach::AppliedEverywhere,
@@ -84,7 +84,7 @@ impl Engine {
         self.connections.set_stage(id, Stage::Attaching(pending));
     }
 
-    /// The session is this connection's, or not.
+    /// Handles the outcome of an Attach.
     pub(super) fn attached(&mut self, now: Millis, arrival: Arrival, verdict: Verdict) {
         self.durable.note_attached(now, &arrival.client_id, arrival.claim, verdict);
         let Verdict::Attached { attachment, session_present } = verdict else {
@@ -96,14 +96,14 @@ impl Engine {
         let durable = self.durable.get();
         let view = durable
             .and_then(|durable| durable.store.sessions().view(client_id.as_str(), attachment));
-        // Without it, a newer connection has the session already.
+        // No view means that a newer connection already owns the session.
         let refusal = view.is_none().then_some(ReasonCode::ServerBusy);
         match (self.admit(now, &arrival, refusal), view) {
             (Some(mut pending), Some(view)) => {
                 pending.session_present = session_present;
                 self.begin_durable(now, &arrival, pending, attachment, view);
             }
-            // A session that nobody was told of is not to be found by who comes next.
+            // The next connection must not resume a session that was never confirmed.
             _ => {
                 let expiry_seconds = (!session_present).then_some(0);
                 let end = End::of_nobody(arrival.client_id, attachment);
@@ -112,8 +112,8 @@ impl Engine {
         }
     }
 
-    /// What the client asked for, if it may come in still and the state did not refuse it. Else its
-    /// claim is given back, and it is told, unless it has gone meanwhile.
+    /// Returns the pending CONNECT if it is still allowed and the replicated state accepted it.
+    /// Otherwise releases the claim and rejects the client, if it is still connected.
     fn admit(
         &mut self,
         now: Millis,
@@ -170,15 +170,15 @@ impl Engine {
             inbound_qos2,
         };
         let client_id = pending.client_id.clone();
-        // One that asked before this one, and was attached while this one waited.
+        // An earlier connection may have attached while this one was waiting.
         self.take_over(now, &client_id, false);
         let mut view = Box::new(DurableView::new(attachment, first_seq, sent_to));
         view.has_will = pending.will.is_some();
         let state = Some(Box::new(state));
         let slot = self.insert_session(client_id, arrival.claim, identity, state, Some(view));
-        // The state has the will.
+        // The replicated state stores the will.
         pending.will = None;
-        // What the client may not hold any more was left out.
+        // Subscriptions that are no longer authorised were omitted.
         for filter in filters {
             let session = self.sessions.get(slot);
             if session.is_some_and(|session| session.subscription(&filter).is_none()) {
@@ -188,7 +188,7 @@ impl Engine {
         self.settle_connect(now, arrival.connection, slot, pending);
     }
 
-    /// The session's connection is gone: the session stays in the state, and leaves the engine.
+    /// Removes a disconnected session from the engine. It remains in the replicated state.
     pub(in crate::engine) fn part_durable(
         &mut self,
         now: Millis,
@@ -229,7 +229,7 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// Whether the session of a client that connects is, or is to be, a durable one.
+    /// Whether a connecting client resumes or creates a durable session.
     pub(in crate::engine) fn is_durable(&self, pending: &PendingConnect) -> bool {
         self.durable.get().is_some_and(|durable| {
             pending.session_expiry_seconds.min(self.config.sessions.expiry_max_seconds) > 0
@@ -238,9 +238,8 @@ impl Proposals<'_> {
         })
     }
 
-    /// A client comes with a session that ends with its connection: its durable one is discarded.
-    /// CONNACK waits for that: were it late, it would end a session that the client has begun
-    /// elsewhere meanwhile.
+    /// Discards the durable session of a client that connects with a non-persistent one. CONNACK
+    /// waits for this, because a late discard could delete a newer session on another broker.
     pub(in crate::engine) fn propose_discard(
         &mut self,
         id: ConnectionId,
@@ -256,14 +255,14 @@ impl Proposals<'_> {
             false => Operation::Discard { client_id: name },
         };
         let arrival = Arrival { connection: id, client_id: client_id.clone(), claim };
-        // The old session's will may need a verdict, which is awaited at this reach.
+        // The old session's will may need validation, which `AppliedHere` waits for.
         self.durable.push_operation(&operation, Wait::Discard(arrival), Reach::AppliedHere);
         self.connections.set_stage(id, Stage::Attaching(pending));
     }
 }
 
 impl Registry<'_> {
-    /// The session's groups that have members that are connected and not in the state.
+    /// The session's shared subscription groups that have connected in-memory members.
     pub(super) fn live_groups(&self, slot: SessionSlot) -> Vec<Arc<str>> {
         let session = self.sessions.get(slot).into_iter();
         let filters =
@@ -285,15 +284,14 @@ impl DurablePart {
         u32::try_from(count).unwrap_or(u32::MAX)
     }
 
-    /// Whether the state compares the claims of connections.
+    /// Whether the replicated state orders connections by their claims.
     fn has_claims(&self) -> bool {
         self.get().is_some_and(|durable| durable.store.has_feature(Feature::Claims))
     }
 }
 
 impl EngineConfig {
-    /// The will under the topic that the configuration puts in place of the client's own; none where
-    /// the topic is that of a delayed message, as a will has a delay of its own.
+    /// The will after topic rewrites. `None` for a `$delayed` topic: wills have their own delay.
     pub(super) fn will_of(&self, will: Option<&Will>) -> Option<Will> {
         let will = will?;
         let publish = will.message.publish()?;
@@ -308,7 +306,7 @@ impl EngineConfig {
 }
 
 impl Sessions {
-    /// Whether a session of the client with a newer claim has begun here meanwhile.
+    /// Whether this engine already has a session for the client under a newer claim.
     fn has_newer(&self, client_id: &ClientId, claim: Claim) -> bool {
         let slot = self.slot_of(client_id.as_str());
         let session = slot.and_then(|slot| self.get(slot));
@@ -329,11 +327,11 @@ impl Connections {
     }
 }
 
-/// Why a client whose session is not begun, or not ended, has to come again.
+/// The CONNACK reason code for a failed attach or discard.
 pub(super) const fn not_attached(verdict: Verdict) -> ReasonCode {
     match verdict {
         Verdict::Full => ReasonCode::QuotaExceeded,
-        // A newer connection of the client has had it.
+        // A newer connection has taken over the session.
         Verdict::Stale => ReasonCode::ServerBusy,
         _ => ReasonCode::ServerUnavailable,
     }

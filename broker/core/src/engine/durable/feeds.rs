@@ -1,4 +1,4 @@
-//! Messages on their way from this engine into feeds. Streams count as feeds here.
+//! Proposes messages for integration queues (feeds). Streams count as feeds here.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,18 +18,18 @@ use crate::state::feeds::FeedOperation;
 use crate::state::{MessageForm, Operation, ReplicatedState};
 use crate::types::{ConnectionId, Millis};
 
-/// Bytes of uncommitted messages that no publisher waits for. Beyond that their publishers are not
-/// read, because they would fill the queue of proposals that all clients share.
+/// Maximum uncommitted bytes of fire-and-forget messages. Above it their publishers are paused, so
+/// that they cannot fill the shared proposal queue.
 const OFFERED_BYTES_MAX: usize = 2 << 20;
 
-/// What such a message counts beside its own bytes.
+/// The accounting overhead per fire-and-forget message.
 const OFFER_BYTES: usize = 256;
 
-/// An engine's part in feeds. It holds no memory until a feed exists.
+/// An engine's feed state. It allocates nothing until a feed exists.
 #[derive(Debug, Default)]
 pub(super) struct Feeding {
     offered_bytes: usize,
-    /// Connections that are not read until the log has caught up, each once.
+    /// Connections paused until the Raft log catches up, without duplicates.
     slowed: Vec<ConnectionId>,
 }
 
@@ -45,7 +45,7 @@ impl Engine {
         engine
     }
 
-    /// The log has answered for a message that nobody waits for.
+    /// Handles the outcome of a fire-and-forget proposal.
     pub(super) fn offered(&mut self, now: Millis, bytes: usize, verdict: Verdict) {
         if super::lost::is_lost(verdict) {
             self.counters.dropped.count(DropReason::QueueFull);
@@ -61,7 +61,7 @@ impl Engine {
 }
 
 impl DurablePart {
-    /// 0 without feeds. Otherwise it differs after each change of their filters.
+    /// A version that changes whenever feed filters change; 0 without feeds.
     #[inline]
     pub(in crate::engine) fn feeds_version(&self) -> u64 {
         self.proposer().map_or(0, |durable| durable.store.feeds().version())
@@ -72,37 +72,37 @@ impl DurablePart {
         self.feeds_version() != 0
     }
 
-    /// This cluster's number in a ring of bridges, while feeds exist.
+    /// This cluster's ID for bridge loop detection, while feeds exist.
     pub(in crate::engine) fn site(&self) -> Option<u64> {
         let site = self.proposer().filter(|_| self.has_feeds())?.store.feeds().site();
         (site != 0).then_some(site)
     }
 
-    /// Whether a feed wants the topic, which may be an event's.
+    /// Whether a feed matches the topic, including event topics.
     pub(in crate::engine) fn feeds_want(&self, topic: &str) -> bool {
         self.proposer().is_some_and(|durable| durable.store.feeds().want(topic))
     }
 
-    /// Whether a feed wants a client's messages to the topic.
+    /// Whether a feed accepts client messages on the topic.
     fn feeds_take(&self, topic: &str) -> bool {
         !topic.starts_with(EVENTS_PREFIX) && self.feeds_want(topic)
     }
 
-    /// Whether a stream wants the topic.
+    /// Whether a stream matches the topic.
     #[inline(never)]
     pub(in crate::engine) fn is_streamed(&self, topic: &str) -> bool {
         let store = self.proposer().map(|durable| &durable.store);
         store.is_some_and(|store| !store.streams().is_empty() && store.feeds().is_streamed(topic))
     }
 
-    /// Whether a feed that this node doesn't know yet could want a client's messages to the topic.
+    /// Whether a feed not yet replicated to this node could accept client messages on the topic.
     #[cold]
     pub(in crate::engine) fn may_be_fed(&self, topic: &str) -> bool {
         !topic.starts_with(EVENTS_PREFIX)
             && self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::Feeds))
     }
 
-    /// As [`Self::feeds_take`]. The route remembers the answer.
+    /// Like [`Self::feeds_take`], with the result cached in the route.
     #[inline]
     pub(in crate::engine) fn is_fed(&self, route: &mut Route) -> bool {
         let version = self.feeds_version();
@@ -115,12 +115,12 @@ impl DurablePart {
         route.is_fed
     }
 
-    /// The bytes of uncommitted messages that nobody waits for.
+    /// The size of the uncommitted fire-and-forget messages.
     pub(in crate::engine) fn offered_bytes(&self) -> usize {
         self.proposer().map_or(0, |durable| durable.feeding.offered_bytes)
     }
 
-    /// Counts a message that nobody waits for, until [`Engine::offered`].
+    /// Accounts for a fire-and-forget message until [`Engine::offered`].
     pub(super) fn begin_offer(&mut self, message: &Message) -> Wait {
         let Some(durable) = self.get_mut() else { return Wait::Nothing };
         let bytes = message.bytes() + OFFER_BYTES;
@@ -130,7 +130,7 @@ impl DurablePart {
 }
 
 impl Proposals<'_> {
-    /// The stamp of a message that a session publishes now.
+    /// The origin metadata for a message that this session publishes now.
     #[inline(never)]
     pub(in crate::engine) fn stamp_of(&self, now: Millis, slot: SessionSlot) -> Stamp {
         let Some(session) = self.sessions.get(slot) else { return Stamp::of(now, "", None) };
@@ -142,12 +142,12 @@ impl Proposals<'_> {
         }
     }
 
-    /// Proposes a message or an event that a feed wants, for the feeds alone. Nobody waits for it.
+    /// Proposes a message or event to the matching feeds only, without awaiting the commit.
     pub(in crate::engine) fn offer(&mut self, publish: &Publish<'_>, stamp: Stamp) {
         self.offer_to(None, publish, stamp);
     }
 
-    /// The same for the named `feed` alone, whatever its filters.
+    /// Proposes a message to the given `feed` only, ignoring its filters.
     pub(in crate::engine) fn offer_to(
         &mut self,
         feed: Option<&str>,
@@ -169,7 +169,7 @@ impl Proposals<'_> {
         self.durable.push_operation(&Operation::Feed(offer), wait, Reach::Committed);
     }
 
-    /// Offers a will, a delayed message or a value of `$SYS`, if a feed wants it.
+    /// Proposes a will, delayed message or `$SYS` value if a feed matches it.
     pub(in crate::engine) fn offer_due(
         &mut self,
         now: Millis,
@@ -182,14 +182,14 @@ impl Proposals<'_> {
         }
     }
 
-    /// Offers a session's message of QoS 0.
+    /// Proposes a session's QoS 0 message to the feeds.
     #[inline(never)]
     pub(super) fn offer_from(&mut self, now: Millis, publish: &Publish<'_>, slot: SessionSlot) {
         self.offer(publish, self.stamp_of(now, slot));
         self.slow_if_ahead(slot);
     }
 
-    /// Stops reading from a publisher while the log is too far behind.
+    /// Pauses a publisher while the Raft log is too far behind.
     pub(in crate::engine) fn slow_if_ahead(&mut self, slot: SessionSlot) {
         if let Some(durable) = self.durable.get_mut()
             && durable.feeding.offered_bytes > OFFERED_BYTES_MAX

@@ -1,4 +1,4 @@
-//! Messages from clients to durable sessions, and QoS 2 messages from clients that have one.
+//! Proposes publishes to durable sessions, and tracks the inbound QoS 2 state of such sessions.
 
 use super::super::output::AckPacket;
 use super::super::publish::{Publisher, expiry};
@@ -19,33 +19,33 @@ use crate::state::{
 };
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
-/// What a publisher waits for.
+/// The context of a publish that may need a Raft proposal.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) struct Published {
     pub(in crate::engine) publisher: Publisher,
     /// The packet's identifier, for QoS 2.
     pub(in crate::engine) packet_id: Option<PacketId>,
-    /// Whether the state is to retain it, should it be proposed.
+    /// Whether the proposal, if any, also retains the message.
     pub(in crate::engine) is_retained: bool,
     /// Whether the publisher chose the topic. Only then does a retained message name its author.
     pub(in crate::engine) is_own_topic: bool,
-    /// Whether somebody waits for what becomes of it.
+    /// Whether an acknowledgement waits for the outcome.
     pub(in crate::engine) is_awaited: bool,
-    /// Whether a feed wants it. The publisher is a session then.
+    /// Whether a feed matches. If so, the publisher is a session.
     pub(in crate::engine) is_fed: bool,
 }
 
-/// What was proposed for a message.
+/// The result of proposing a message.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) struct Proposed {
-    /// `None`: nothing.
+    /// `None` if no proposal was needed.
     pub(in crate::engine) proposal: Option<ProposalId>,
-    /// Durable sessions go without the message, as all of them together hold as much as they may.
+    /// Durable sessions miss the message because their combined queue limit is reached.
     pub(in crate::engine) is_full: bool,
 }
 
 impl Engine {
-    /// Messages that the state has dropped, by what this node proposed.
+    /// Counts the messages that the replicated state dropped from this node's proposals.
     pub fn count_drops(&mut self, drops: &Drops) {
         let dropped = &mut self.counters.dropped;
         dropped.queue_full += drops.queue_full;
@@ -56,9 +56,8 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// Proposes a message for the durable sessions and groups that are the state's to serve, or for the
-    /// memory of the durable session that publishes it. No proposal when the state has nothing to do
-    /// with it.
+    /// Proposes a message for durable sessions and groups, or for a durable publisher's QoS 2
+    /// deduplication. Proposes nothing if the replicated state is not involved.
     #[inline(always)]
     pub(in crate::engine) fn propose_publish(
         &mut self,
@@ -95,10 +94,10 @@ impl Proposals<'_> {
             return Proposed { proposal: None, is_full: false };
         };
         let is_wanted = !for_state.is_empty();
-        // What takes a message away is let through where nothing else is.
+        // Deleting a retained message is allowed even when the disk is nearly full.
         let is_let_by = publish.payload.is_empty() && durable.store.is_disk_low();
         let is_retained_here = published.is_retained && !is_let_by;
-        // Its bytes are looked at before anything is done, so it is encoded here already.
+        // Encode early, because the size is checked before any change is made.
         let slot = published.publisher.session();
         let author = slot.filter(|_| published.is_own_topic);
         let kept = match published.is_retained {
@@ -109,7 +108,7 @@ impl Proposals<'_> {
             && self.durable.has_capacity(self.config, kept.as_ref());
         let is_full = is_wanted && !has_room;
         if is_retained_here && has_room {
-            // A session that subscribes before it is retained has it as any message.
+            // A session that subscribes before the commit receives it as a live message.
             for_state.shards = ALL_SHARDS;
         }
         let key = slot.and_then(|slot| self.sessions.durable_key(slot));
@@ -118,7 +117,7 @@ impl Proposals<'_> {
         if is_full {
             self.counters.dropped.count(DropReason::QueueFull);
             (*for_state, is_retained) = (ForState::NONE, false);
-            // The PUBREC that refuses ends the exchange. 3.1.1 knows none.
+            // A negative PUBREC ends the exchange. MQTT 3.1.1 has none.
             is_remembered &= slot.is_some_and(|slot| !self.deliveries().is_v5_session(slot));
         }
         if for_state.is_empty() && !is_remembered && !published.is_fed {
@@ -127,7 +126,7 @@ impl Proposals<'_> {
         if let Some(proposal) = self.turn_down(now) {
             return Proposed { proposal: Some(proposal), is_full };
         }
-        // One message is retained and queued: the lesser time holds for both.
+        // The retained and queued message share one copy, so the earlier expiry applies.
         let expires_at = match is_retained {
             true => self.outputs().retained_expiry(now, publish),
             false => expiry(now, publish),
@@ -160,7 +159,7 @@ impl Proposals<'_> {
         }
     }
 
-    /// Has the state keep a delayed message, which is under its real topic.
+    /// Proposes a delayed message, whose `$delayed` prefix is already removed.
     pub(in crate::engine) fn propose_delay(
         &mut self,
         now: Millis,
@@ -192,8 +191,8 @@ impl Proposals<'_> {
         Some(proposal)
     }
 
-    /// PUBREL: the state forgets the message; then PUBCOMP leaves. Had it not, another message of
-    /// the same identifier would pass for a repetition after a change of brokers.
+    /// Handles PUBREL: releases the packet ID in the replicated state before PUBCOMP. Otherwise a
+    /// new message with that ID would look like a duplicate on another broker.
     pub(in crate::engine) fn propose_release(&mut self, slot: SessionSlot, packet_id: PacketId) {
         if let Some(view) = self.sessions.get_mut(slot).and_then(|s| s.durable.as_mut()) {
             view.releases.push(packet_id);
@@ -225,8 +224,7 @@ impl DurablePart {
         self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::RetainedAuthors))
     }
 
-    /// What the state is to do with a message of which this node may not know everybody who wants it;
-    /// `None`: it does.
+    /// The durable recipients to target if this node's view may be incomplete; otherwise `None`.
     #[inline]
     pub(in crate::engine) fn for_unknown_sessions(
         &self,
@@ -239,7 +237,7 @@ impl DurablePart {
         (!is_known).then(|| ForState::of_unknown(notes_served))
     }
 
-    /// Proposes a message for the groups that are the state's to serve. Nobody waits for it.
+    /// Proposes a message for durable group members, without awaiting the commit.
     pub(in crate::engine) fn propose_left(&mut self, message: &Message, for_state: &ForState) {
         if !for_state.is_empty() {
             let operation = publish_operation(message, None, for_state, false, None);
@@ -247,7 +245,7 @@ impl DurablePart {
         }
     }
 
-    /// As [`Self::propose_left`], for a message of another engine.
+    /// Like [`Self::propose_left`], for a message forwarded by another engine.
     pub(in crate::engine) fn propose_forwarded(
         &mut self,
         forwarded: &Forwarded<'_>,
@@ -267,13 +265,13 @@ impl DurablePart {
         }
     }
 
-    /// Whether durable sessions have subscribed to what a message is about.
+    /// Whether any durable session subscribes to the message's topic.
     pub(in crate::engine) fn is_wanted_by_state(&self, route: &Route, qos: QoS) -> bool {
         self.get().is_some() && qos != QoS::AtMostOnce && route.durable.shards != 0
     }
 }
 
-/// The oldest form of the operation that says all this.
+/// Builds the oldest operation format that can express this publish.
 fn publish_operation<'a>(
     message: &'a Message,
     publisher: Option<PublisherForm<'a>>,
@@ -303,8 +301,8 @@ fn publish_operation<'a>(
 }
 
 impl DurablePart {
-    /// Whether durable sessions may keep one more message. For one that is retained the bytes are
-    /// looked at here, as the state would retain it before it knows that nobody can keep it.
+    /// Whether durable queues can store another message. A retained message's size is checked here,
+    /// because the replicated state would retain it before finding the queues full.
     pub(in crate::engine) fn has_capacity(
         &self,
         config: &EngineConfig,

@@ -1,4 +1,4 @@
-//! Messages with an idempotency key. Nobody gets one before the log has found its key to be new.
+//! Publishes with an idempotency key, which are deduplicated through Raft before delivery.
 
 use super::settle::Verdict;
 use super::{DurablePart, Reach, Wait};
@@ -14,7 +14,7 @@ use crate::session::SessionSlot;
 use crate::state::{IdempotencyKey, KeyOutcome, KeyedForm, MessageForm, Operation};
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
-/// Who sends a message with a key.
+/// The publisher of a message with an idempotency key.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) struct Keyed {
     pub(in crate::engine) connection: ConnectionId,
@@ -26,7 +26,7 @@ pub(in crate::engine) struct Keyed {
 }
 
 impl Engine {
-    /// Proposes an admitted message together with its key, and gives the route back.
+    /// Proposes an admitted message with its key, and returns the route to the cache.
     pub(in crate::engine) fn propose_keyed(
         &mut self,
         now: Millis,
@@ -56,7 +56,7 @@ impl Engine {
                     message: MessageForm::of(&message),
                     others: others.iter().map(MessageForm::of).collect(),
                 });
-                // This node gives it to the sessions in memory, when it applies the entry.
+                // This node delivers to in-memory sessions when it applies the entry.
                 let wait = Wait::Keyed(connection, packet_id, is_wanted);
                 self.durable.push_operation(&operation, wait, Reach::AppliedHere);
             }
@@ -68,7 +68,7 @@ impl Engine {
         self.router.put_route(route);
     }
 
-    /// The message as it is kept, if there is room for it.
+    /// The stored form of the message, if there is capacity for it.
     fn keyed_message(
         &mut self,
         now: Millis,
@@ -122,7 +122,7 @@ impl Engine {
         self.answer_keyed(id, packet_id, code, text);
     }
 
-    /// Sends PUBACK at once: a caller takes them in any order.
+    /// Sends PUBACK immediately, because HTTP callers accept acknowledgements in any order.
     pub(in crate::engine) fn answer_keyed(
         &mut self,
         id: ConnectionId,
@@ -141,7 +141,7 @@ impl Engine {
 }
 
 impl DurablePart {
-    /// Whether all brokers know idempotency keys.
+    /// Whether all brokers support idempotency keys.
     pub(in crate::engine) fn knows_keys(&self) -> bool {
         self.proposer().is_some_and(|durable| durable.store.has_feature(Feature::IdempotencyKeys))
     }

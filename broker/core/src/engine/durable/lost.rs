@@ -1,7 +1,6 @@
-//! What the log may have lost, and nobody but this engine would propose again: the end of a
-//! session's time on a connection, a beginning of which nothing was heard, and retained messages
-//! on their way into a session. It is tried again every second, and as soon as something else is
-//! committed.
+//! Recovers from unconfirmed Raft proposals: attach, detach and retained delivery.
+//!
+//! Only this engine can retry them. It does so every second, and after any successful commit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,16 +14,16 @@ use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{Operation, SessionRef};
 use crate::types::{ClientId, Millis};
 
-/// Wait before what was lost is proposed again, in milliseconds.
+/// The retry interval, in milliseconds.
 const AGAIN_MILLIS: u64 = 1000;
 
-/// Operations of one kind that are proposed again together; the others follow.
+/// Maximum operations of one kind per retry batch.
 const AGAIN_MAX: usize = 4096;
 
-/// Beginnings of which nothing was heard, at most. One beyond that ends when its client comes again.
+/// Maximum unconfirmed attaches tracked. Further ones are resolved when the client reconnects.
 const BEGUN_MAX: usize = 65_536;
 
-/// The end of a session's time on a connection.
+/// A pending detach of a session from its connection.
 #[derive(Debug)]
 pub(in crate::engine) struct End {
     pub(super) client_id: ClientId,
@@ -32,15 +31,14 @@ pub(in crate::engine) struct End {
     pub(super) sent_to: u64,
     pub(super) is_will_dropped: bool,
     pub(super) expiry_seconds: Option<u32>,
-    /// Its groups that have members that are connected and not in the state.
+    /// The session's groups that have connected in-memory members.
     pub(super) live: Vec<Arc<str>>,
-    /// Whether nothing else happens when the state hears of it: no will leaves, no group has others, and
-    /// the session stays.
+    /// Whether the detach has no side effects: no will, no redispatch and no session deletion.
     pub(super) is_quiet: bool,
 }
 
 impl End {
-    /// Of a session that was begun for a connection that was never accepted: no will.
+    /// The detach for a connection that was never accepted. It drops the will.
     pub(super) const fn of_nobody(client_id: ClientId, attachment: u64) -> Self {
         let (sent_to, is_will_dropped, expiry_seconds) = (0, true, None);
         Self {
@@ -55,36 +53,35 @@ impl End {
     }
 }
 
-/// An Attach that is under way, or of which nothing was heard.
+/// An Attach that is in progress, or whose outcome is unknown.
 #[derive(Debug)]
 struct Begun {
     claim: Claim,
-    /// Whether it, or one of the same client before it, may be carried out still.
+    /// Whether this or an earlier Attach of the client may still be applied.
     is_unclear: bool,
     step: Step,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Its answer will come.
+    /// The Attach awaits its outcome.
     Attaching,
-    /// Something is to be proposed that is applied behind it.
+    /// A barrier operation must be proposed to learn the outcome.
     Waiting,
-    /// That is proposed.
+    /// The barrier has been proposed.
     Asked,
 }
 
-/// What is to be proposed again.
+/// Proposals that await a retry.
 #[derive(Debug, Default)]
 pub(super) struct Lost {
-    /// Bounded by the sessions that the state gave to this engine.
+    /// Bounded by the sessions attached to this engine.
     ends: BTreeMap<(ClientId, u64), End>,
     /// Bounded by the connections, and by [`BEGUN_MAX`].
     begun: BTreeMap<ClientId, Begun>,
-    /// Sessions that are to go on with retained messages. Bounded by the messages that may be on
-    /// their way into each.
+    /// Sessions that must resume retained delivery. Bounded by each one's pending deliveries.
     searching: Vec<(SessionSlot, u32)>,
-    /// Bounded by the kept wills, and a fixed number beyond.
+    /// Bounded by the number of replicated wills plus a constant.
     pub(super) wills: BTreeMap<Claim, super::WillEnd>,
     again_at: Option<Millis>,
 }
@@ -104,14 +101,14 @@ impl Lost {
 }
 
 impl Engine {
-    /// Proposes what was lost, when it is time for that.
+    /// Retries unconfirmed proposals if the retry timer has expired.
     pub(in crate::engine) fn propose_lost(&mut self, now: Millis) {
         if self.durable.next_lost().is_some_and(|at| at <= now) {
             self.propose_lost_now(now);
         }
     }
 
-    /// Proposes what was lost; the log takes something again.
+    /// Retries unconfirmed proposals now, because the Raft log is accepting entries again.
     pub(super) fn propose_lost_now(&mut self, now: Millis) {
         let Some(durable) = self.durable.get_mut().filter(|d| d.lost.again_at.is_some()) else {
             return;
@@ -149,7 +146,7 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// Proposes the end of a session's time on a connection, until the state knows of it.
+    /// Proposes a detach, which is retried until it is committed.
     pub(super) fn propose_end(&mut self, mut end: End) {
         end.live.retain(|key| self.router.has_live(key));
         let (client_id, live) = (end.client_id.clone(), end.live.clone());
@@ -166,8 +163,8 @@ impl Proposals<'_> {
         self.durable.push_operation(&operation, Wait::Detach(Box::new(end)), reach);
     }
 
-    /// The client comes again: the state is to hear of the ends of before it first, or it would
-    /// take its client for one that was connected all the time.
+    /// Proposes a reconnecting client's pending detaches first. Otherwise the replicated state
+    /// would treat the client as continuously connected.
     pub(super) fn propose_ends_of(&mut self, client_id: &ClientId) {
         while let Some(durable) = self.durable.get_mut().filter(|d| !d.lost.ends.is_empty()) {
             let ends = &mut durable.lost.ends;
@@ -178,7 +175,7 @@ impl Proposals<'_> {
         }
     }
 
-    /// Ends what an Attach has begun of which nothing was heard.
+    /// Detaches the session if an unconfirmed Attach turns out to have been applied.
     pub(super) fn looked(
         &mut self,
         now: Millis,
@@ -208,8 +205,7 @@ impl Proposals<'_> {
         }
     }
 
-    /// A retained message did not get into the session's queue: it is looked for again, and the one
-    /// that the topic has by then is sent.
+    /// Repeats a failed retained delivery, using the topic's current retained message.
     pub(super) fn search_again(&mut self, now: Millis, slot: SessionSlot, cursor: RetainedCursor) {
         let (Some(durable), Some(session)) = (self.durable.get_mut(), self.sessions.get_mut(slot))
         else {
@@ -230,19 +226,19 @@ impl Proposals<'_> {
 }
 
 impl DurablePart {
-    /// When what the log has lost is to be proposed again.
+    /// The time of the next retry.
     pub(in crate::engine) fn next_lost(&self) -> Option<Millis> {
         self.proposer().and_then(|durable| durable.lost.again_at)
     }
 
-    /// The end is known to the state, or lost.
+    /// Handles the outcome of a detach.
     pub(super) fn detached(&mut self, now: Millis, end: End, verdict: Verdict) {
         let Some(durable) = self.get_mut().filter(|_| is_lost(verdict)) else { return };
         durable.lost.ends.insert((end.client_id.clone(), end.attachment), end);
         durable.lost.again(now);
     }
 
-    /// An Attach is proposed: what becomes of it settles those before it.
+    /// Tracks a proposed Attach, whose outcome also resolves the client's earlier ones.
     pub(super) fn note_attaching(&mut self, client_id: &ClientId, claim: Claim) {
         let Some(durable) = self.get_mut() else { return };
         let begun = Begun { claim, is_unclear: false, step: Step::Attaching };
@@ -250,7 +246,7 @@ impl DurablePart {
         (begun.claim, begun.step) = (claim, Step::Attaching);
     }
 
-    /// What became of an Attach.
+    /// Records the outcome of an Attach.
     pub(super) fn note_attached(
         &mut self,
         now: Millis,
@@ -274,8 +270,8 @@ impl DurablePart {
         }
     }
 
-    /// Proposes an end that is nobody's, as no session has this attachment: when it is applied here,
-    /// the Attach before it is too, or never will be.
+    /// Proposes a no-op detach as a barrier. Once it is applied here, the preceding Attach has been
+    /// applied too, or never will be.
     fn propose_look(&mut self, client_id: ClientId, claim: Claim) {
         let nobody = SessionRef { client_id: client_id.as_str(), attachment: 0 };
         let (sent_to, is_will_dropped, expiry_seconds) = (0, false, None);

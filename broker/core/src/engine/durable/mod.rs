@@ -1,10 +1,8 @@
-//! Durable sessions on this engine: what it proposes for them, and what it sends of them.
+//! Serves durable sessions: proposes their changes to Raft and sends their messages.
 //!
-//! The replicated state has the session; the engine has its connection. What a pass leads to is
-//! gathered into batches of operations, each proposed as one command; answers wait for what became
-//! of it. Files: `attach` and `subscribe` for what begins, `inbound` for messages from clients,
-//! `outbound` for messages to them, `lost` for what is proposed again, `feeds` for rules and bridges,
-//! `wills` for the wills of sessions in memory.
+//! The replicated state stores the session, and the engine owns its connection. Each event-loop
+//! iteration collects operations into batches, each proposed as one command. Acknowledgements wait
+//! for the outcome. Feeds and the wills of in-memory sessions use the same batches.
 
 mod attach;
 mod feeds;
@@ -36,23 +34,23 @@ use crate::session::SessionSlot;
 use crate::state::{Operation, Outbound, ReplicatedState};
 use crate::types::{Millis, QoS};
 
-/// Bytes of operations that are proposed together; a longer one is proposed alone.
+/// Maximum size of a proposal batch. A larger operation is proposed on its own.
 const BATCH_BYTES: usize = 256 * 1024;
 
-/// How far a batch must have come before its answer.
+/// The replication progress that a batch must reach before its outcome is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
-    /// It is committed, with whatever else comes soon: nobody waits for it.
+    /// Committed lazily with later proposals, because no client is waiting.
     Later,
-    /// It is committed.
+    /// Committed by a quorum.
     Committed,
-    /// This node has applied it: the engine reads what it made.
+    /// Applied on this node, so the engine can read the result.
     AppliedHere,
-    /// Every node that can be reached has applied it: whoever publishes knows of it.
+    /// Applied on every reachable node, so it affects all publishers.
     AppliedEverywhere,
 }
 
-/// Operations that are proposed together, with what waits for each.
+/// Operations that are proposed together, each with its completion action.
 #[derive(Debug)]
 struct Batch {
     operations: Vec<u8>,
@@ -60,47 +58,47 @@ struct Batch {
     reach: Reach,
 }
 
-/// An engine's part in durable sessions.
+/// An engine's state for durable sessions.
 #[derive(Debug)]
 pub(super) struct Durable {
     store: Arc<ReplicatedState>,
-    /// False where the state keeps only feeds, and the clients' sessions stay in memory.
+    /// False if only feeds are replicated, and client sessions stay in memory.
     keeps_sessions: bool,
     /// See [`Engine::leave_wills`].
     leaves_wills: bool,
     feeding: feeds::Feeding,
-    /// The worker's number, as the state knows it.
+    /// The worker's index in the replicated state.
     worker: u8,
     open: Option<Batch>,
-    /// Whether one that is not yet proposed has a retained message.
+    /// Whether an unproposed batch contains a retained message.
     has_retained: bool,
     /// Batches that are complete and not yet proposed, in order.
     sealed: Vec<Batch>,
-    /// What waits for batches that are proposed.
+    /// The completion actions of proposed batches.
     proposed: HashMap<ProposalId, Vec<Wait>>,
-    /// What is to be proposed again.
+    /// Proposals that await a retry.
     lost: lost::Lost,
     unseen: Option<ready::Unseen>,
-    /// Sessions with acknowledgements of this pass, each once.
+    /// Sessions with acknowledgements in this iteration, without duplicates.
     marked: Vec<(SessionSlot, u32)>,
     /// Reused from session to session.
     buffer: Vec<Outbound>,
-    /// Messages of this pass that would have to be kept, and the disk is nearly full.
+    /// Messages rejected in this iteration because the disk is nearly full.
     turned_down: Vec<(Millis, ProposalId)>,
     events: Events,
 }
 
-/// An engine's part in durable sessions, where the replicated state keeps any.
+/// An engine's durable session state, present only if it has a replicated state.
 #[derive(Debug, Default)]
 pub(super) struct DurablePart(Option<Box<Durable>>);
 
 impl DurablePart {
-    /// The part, if the state keeps the clients' sessions.
+    /// Returns the state if client sessions are replicated.
     pub(super) fn get(&self) -> Option<&Durable> {
         self.proposer().filter(|durable| durable.keeps_sessions)
     }
 
-    /// Has the state list the deliveries that it drops, or no longer.
+    /// Sets whether the replicated state reports the deliveries that it drops.
     pub(super) fn set_traced(&self, is_traced: bool) {
         if let Some(durable) = self.get() {
             durable.store.set_traced(is_traced);
@@ -112,12 +110,12 @@ impl DurablePart {
         self.get().map(|durable| &*durable.store)
     }
 
-    /// The store, wherever the sessions live.
+    /// The store, even if client sessions stay in memory.
     pub(super) fn store(&self) -> Option<&Arc<ReplicatedState>> {
         self.proposer().map(|durable| &durable.store)
     }
 
-    /// The part, even if it serves only feeds.
+    /// Returns the state, even if only feeds are replicated.
     fn proposer(&self) -> Option<&Durable> {
         self.0.as_deref()
     }
@@ -133,7 +131,7 @@ impl DurablePart {
 
 #[cfg(test)]
 impl Durable {
-    /// Whether nothing is left to be proposed or answered.
+    /// Whether no proposal is queued or outstanding.
     pub(super) fn is_settled(&self) -> bool {
         let is_proposed = self.open.is_none() && self.sealed.is_empty();
         is_proposed && self.proposed.is_empty() && self.lost.is_empty()
@@ -141,8 +139,7 @@ impl Durable {
 }
 
 impl Engine {
-    /// Has sessions that outlive their connections kept by the replicated state, of which `store`
-    /// is this node's copy.
+    /// Stores persistent sessions in the replicated state. `store` is this node's replica.
     #[must_use]
     pub fn with_durable_sessions(mut self, store: Arc<ReplicatedState>) -> Self {
         self.durable = DurablePart(Some(Box::new(Durable {
@@ -165,7 +162,7 @@ impl Engine {
         self
     }
 
-    /// Hands the pass's batches to the driver.
+    /// Passes this iteration's batches to the driver.
     pub(super) fn propose_batches(&mut self) {
         if self.durable.proposer().is_none() {
             return;
@@ -177,8 +174,8 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// Hands retained messages of the pass to the driver: what is retained next goes another way,
-    /// and is to come behind them.
+    /// Flushes batches that contain retained messages, so that the next retained change, which is
+    /// proposed separately, is ordered after them.
     pub(super) fn propose_retained_batches(&mut self) {
         if self.durable.proposer().is_some_and(|durable| durable.has_retained) {
             self.hand_over_batches();
@@ -197,8 +194,7 @@ impl Proposals<'_> {
         }
     }
 
-    /// Whether nothing is to be kept that can be turned down: the disk is nearly full. Then gives a
-    /// proposal that is refused at the end of the pass.
+    /// If the disk is nearly full, returns a proposal ID that fails at the end of the iteration.
     pub(super) fn turn_down(&mut self, now: Millis) -> Option<ProposalId> {
         let is_in_use = self.durable.get().is_some() || self.durable.has_feeds();
         let durable = self.durable.get_mut().filter(|d| is_in_use && d.store.is_disk_low())?;
@@ -210,11 +206,11 @@ impl Proposals<'_> {
 }
 
 impl DurablePart {
-    /// Adds an operation to the pass's batches.
+    /// Adds an operation to this iteration's batches.
     pub(super) fn push_operation(&mut self, operation: &Operation<'_>, wait: Wait, reach: Reach) {
         let Some(durable) = self.get_mut() else { return };
-        // Another reach is another batch, so that nobody waits for more than is needed. What nobody
-        // waits for goes with any.
+        // A different `Reach` starts a new batch, so that no client waits longer than needed.
+        // Unawaited operations join any batch.
         let is_apart =
             |batch: &Batch| batch.reach != reach && batch.reach.min(reach) != Reach::Later;
         let is_full = |batch: &Batch| is_apart(batch) || batch.operations.len() >= BATCH_BYTES;
@@ -239,7 +235,7 @@ impl DurablePart {
         durable.open = Some(Batch { operations, waits: vec![wait], reach });
     }
 
-    /// Brings what the route knows of durable sessions up to date, for a message that they keep.
+    /// Refreshes the route's cached durable subscribers, if they would store this message.
     pub(super) fn refresh_durable(&self, route: &mut Route, qos: QoS) {
         let Some(durable) = self.get() else { return };
         if qos == QoS::AtMostOnce {

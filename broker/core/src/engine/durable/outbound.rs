@@ -1,5 +1,4 @@
-//! Messages of durable sessions to their clients, as far as window and reading allow, and the
-//! acknowledgements that come back.
+//! Sends the messages of durable sessions under flow control, and proposes acknowledgements.
 
 use std::sync::Arc;
 
@@ -24,18 +23,18 @@ use crate::types::{ConnectionId, Millis, PacketId, QoS};
 /// Messages read from the state at a time.
 const READ_MAX: usize = 32;
 
-/// Retained messages on their way into a session's queue: more wait until these are there.
+/// Maximum uncommitted retained deliveries per session.
 const DELIVERING_MAX: usize = 64;
 
-/// Why a message and those behind it are not sent.
+/// Why sending stops at a message.
 enum Stop {
     Lost(MessageLost),
-    /// It is read again when the client's source has answered.
+    /// The message is read again once the identity provider has responded.
     Unanswered,
 }
 
 impl Engine {
-    /// Sends what the state has for the session.
+    /// Sends the session's messages from the replicated state.
     pub(in crate::engine) fn pump_durable(
         &mut self,
         now: Millis,
@@ -78,7 +77,7 @@ impl Engine {
         }
     }
 
-    /// The session is another connection's: this one is of no more use.
+    /// Closes a connection whose session has been taken over.
     pub(super) fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             let fault = Some(ReasonCode::SessionTakenOver.into());
@@ -86,8 +85,8 @@ impl Engine {
         }
     }
 
-    /// This node has lost a message of the session. It sends nothing that stands behind it: another
-    /// broker has them all.
+    /// Closes the connection instead of skipping a message that this node cannot read. Another
+    /// broker has the complete queue.
     fn close_unreadable(&mut self, now: Millis, connection: ConnectionSlot, lost: &MessageLost) {
         self.durable.message_lost(lost);
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
@@ -96,7 +95,7 @@ impl Engine {
         }
     }
 
-    /// A retained message is in the session's queue, or is to be looked for again.
+    /// Handles the outcome of a retained delivery, and retries it on failure.
     pub(super) fn delivered(
         &mut self,
         now: Millis,
@@ -185,14 +184,14 @@ impl Proposals<'_> {
         None
     }
 
-    /// The client is done with a message.
+    /// Records the client's final acknowledgement of a message.
     pub(in crate::engine) fn note_acknowledged(&mut self, slot: SessionSlot, packet_id: PacketId) {
         if let Some(seq) = self.sessions.seq_at(slot, packet_id) {
             self.finish_seq(slot, seq);
         }
     }
 
-    /// PUBREC: PUBREL leaves when the state knows. False for a session that is not durable.
+    /// Records a PUBREC; PUBREL follows the commit. Returns false for an in-memory session.
     pub(in crate::engine) fn note_received(
         &mut self,
         slot: SessionSlot,
@@ -228,7 +227,7 @@ impl Proposals<'_> {
         }
     }
 
-    /// Proposes what clients did in this pass.
+    /// Proposes the acknowledgements received in this iteration.
     pub(super) fn flush_marked(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
         let mut marked = std::mem::take(&mut durable.marked);
@@ -274,7 +273,7 @@ impl Proposals<'_> {
         }
     }
 
-    /// Proposes a retained message for the session's queue; false when enough are on their way.
+    /// Proposes a retained message for the session's queue. False if too many are pending.
     pub(in crate::engine) fn propose_retained_delivery(
         &mut self,
         slot: SessionSlot,
@@ -317,7 +316,7 @@ impl Proposals<'_> {
 }
 
 impl Deliveries<'_> {
-    /// An acknowledgement was lost: it goes with the next one, or with the end of the connection.
+    /// Retries lost acknowledgements with the next one, or on disconnect.
     pub(super) fn acknowledge_again(&mut self, id: ConnectionId, seqs: Vec<u64>) {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let session = session.and_then(|slot| self.sessions.get_mut(slot));
@@ -328,7 +327,7 @@ impl Deliveries<'_> {
 }
 
 impl DurablePart {
-    /// A message of the replicated state can't be read back.
+    /// Reports that a message in the replicated state is unreadable.
     pub(in crate::engine) fn message_lost(&self, lost: &MessageLost) {
         if let Some(durable) = self.get() {
             durable.store.messages().lost(lost);

@@ -1,5 +1,5 @@
-//! The state has news for sessions of this engine. After a snapshot that may be any of them, so they
-//! are looked at in slices.
+//! Wakes durable sessions when the replicated state changes them. A snapshot may change any
+//! session, so all are then scanned in batches.
 
 use crate::engine::Engine;
 use crate::engine::durable::DurablePart;
@@ -8,7 +8,7 @@ use crate::scan::Scan;
 use crate::session::SessionSlot;
 use crate::types::{ClientId, Millis};
 
-/// The sessions that have not been looked at since the last snapshot.
+/// The sessions not yet scanned since the last snapshot.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Unseen {
     scan: Scan,
@@ -16,8 +16,7 @@ pub(super) struct Unseen {
 }
 
 impl Engine {
-    /// The state has new messages for these sessions, or has given them to other connections; with
-    /// `None` for any of them.
+    /// Reports that these sessions have new messages or were taken over. `None` means any session.
     pub fn sessions_ready(&mut self, now: Millis, sessions: Option<&[ClientId]>) {
         let Some(ids) = sessions else {
             return self.scan_sessions(now, Scan::new(0..self.sessions.slot_count()));
@@ -29,7 +28,7 @@ impl Engine {
         }
     }
 
-    /// Looks at the next slice, if one is due.
+    /// Scans the next batch of sessions, if one is due.
     pub(in crate::engine) fn look_at_unseen(&mut self, now: Millis) {
         let unseen = self.durable.proposer().and_then(|durable| durable.unseen);
         if let Some(Unseen { scan, .. }) = unseen.filter(|unseen| unseen.due_at <= now) {

@@ -1,4 +1,4 @@
-//! What became of operations: the answers that waited for it.
+//! Handles the outcomes of proposed operations, and sends the responses that awaited them.
 
 use super::super::close::WillFate;
 use super::super::output::AckPacket;
@@ -13,38 +13,38 @@ use crate::session::{RetainedCursor, SessionSlot};
 use crate::state::{KeyOutcome, OperationOutcome};
 use crate::types::{ClientId, ConnectionId, Millis, PacketId};
 
-/// What waits for an operation.
+/// The action to take when an operation completes.
 #[derive(Debug)]
 pub(in crate::engine) enum Wait {
-    /// Nothing: it may be lost, and is proposed again by what follows.
+    /// No action. If the operation is lost, a later one replaces it.
     Nothing,
-    /// Nothing, but the end of a session's time on a connection is proposed until the state has it.
+    /// Retry the detach until it is committed.
     Detach(Box<End>),
-    /// What has become of an Attach that nothing was heard of.
+    /// Resolve an Attach whose outcome was unknown.
     Look(ClientId, Claim),
     /// PUBACK or PUBREC to a publisher.
     Ack(ProposalId),
-    /// PUBACK for a message with a key, and whether anybody wants it.
+    /// PUBACK for an idempotent publish, and whether it has any recipients.
     Keyed(ConnectionId, PacketId, bool),
-    /// Nothing, but a message for feeds counts with these bytes until it is committed or lost.
+    /// Release the bytes accounted for a fire-and-forget feed message.
     Offer(usize),
     /// CONNACK.
     Attach(Arrival),
     /// CONNACK of a client whose durable session is discarded.
     Discard(Arrival),
-    /// CONNACK of a client whose will is kept, or whose earlier one is called off.
+    /// CONNACK, after the client's will is stored or its previous will is cancelled.
     Will(ConnectionId),
-    /// Nothing, but the end of a kept will is proposed until the state has it.
+    /// Retry publishing or cancelling a replicated will until that is committed.
     WillEnd(Box<super::WillEnd>),
-    /// A reader of a stream.
+    /// Notify a stream reader.
     Reading(Box<ReadingWait>),
     /// SUBACK.
     Subscribe(ConnectionId, Box<DurableSubscribe>),
     /// UNSUBACK.
     Unsubscribe(ConnectionId, Box<DurableUnsubscribe>),
-    /// That a session has left a group, and then what else waits for it.
+    /// Record that the session has left a group, then run the inner action.
     Leave(SessionSlot, u32, Box<Wait>),
-    /// Nothing; what is lost goes with the session's next acknowledgement.
+    /// On failure, retry with the session's next acknowledgement.
     Acknowledge(ConnectionId, Vec<u64>),
     /// PUBREL to a subscriber.
     Receive(ConnectionId, Vec<PacketId>),
@@ -52,11 +52,11 @@ pub(in crate::engine) enum Wait {
     Release(ConnectionId, Vec<PacketId>),
     /// PUBACK or PUBREC to the publisher of a delayed message.
     Delay(ProposalId),
-    /// A retained message on its way into the session's queue; how it is looked for again.
+    /// Complete a retained delivery. The cursor allows a retry.
     Deliver(SessionSlot, u32, Box<RetainedCursor>),
 }
 
-/// What became of one operation, or of the whole batch.
+/// The outcome of one operation, or of a whole batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::engine) enum Verdict {
     Done,
@@ -64,17 +64,17 @@ pub(in crate::engine) enum Verdict {
         attachment: u64,
         session_present: bool,
     },
-    /// A limit is reached; nothing is kept.
+    /// A limit is reached, so nothing was stored.
     Full,
     /// It was not proposed, or a stream has refused it.
     Refused,
     /// It was not proposed, as there is no leader.
     Unavailable,
-    /// The session is another connection's.
+    /// Another connection has taken over the session.
     Stale,
-    /// Its idempotency key keeps it from being published.
+    /// The idempotency key prevented publication.
     Key(KeyOutcome),
-    /// It may be carried out still, or be lost.
+    /// The operation may still be applied, or may be lost.
     Unknown,
 }
 
@@ -96,7 +96,7 @@ impl Verdict {
 }
 
 impl Engine {
-    /// Answers [`Effect::ProposeSessions`](super::Effect::ProposeSessions).
+    /// Completes [`Effect::ProposeSessions`](super::Effect::ProposeSessions).
     pub fn sessions_committed(
         &mut self,
         now: Millis,
@@ -179,8 +179,8 @@ impl Engine {
         }
     }
 
-    /// Whether the connection is there and what it proposed is done; else it is closed: the client
-    /// comes again and finds what is true.
+    /// Whether the connection is open and its proposal succeeded. A failure closes it, so that the
+    /// client reconnects and sees the actual state.
     pub(in crate::engine) fn goes_on(
         &mut self,
         now: Millis,
@@ -199,7 +199,7 @@ impl Engine {
         false
     }
 
-    /// Answers messages that the disk has no room for as those that were not proposed.
+    /// Fails the messages rejected for low disk space, like any refused proposal.
     pub(super) fn settle_turned_down(&mut self) {
         let Some(durable) = self.durable.get_mut() else { return };
         for (now, proposal) in std::mem::take(&mut durable.turned_down) {
@@ -207,27 +207,27 @@ impl Engine {
         }
     }
 
-    /// A PUBLISH that waited. What may or may not be kept is told by closing the connection where
-    /// the protocol has no word for it: the client sends it again.
+    /// Acknowledges a PUBLISH that awaited its commit. If the protocol cannot express an unknown
+    /// outcome, closes the connection so that the client resends.
     fn settle_publish(&mut self, now: Millis, proposal: ProposalId, verdict: Verdict) {
         let Some(id) = self.proposals.remove(&proposal) else { return };
         let Some(connection) = self.connections.get_mut(id) else { return };
         let is_v5 = connection.version.is_v5();
-        // Mosquitto's publishers learn nothing of others' full queues.
+        // Mosquitto does not report full subscriber queues to publishers.
         let is_full_told = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
         let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
         let refusal = match verdict {
             Verdict::Done | Verdict::Attached { .. } | Verdict::Key(_) => None,
-            // 3.1.1 has no word for it: the message is dropped, as full queues drop messages.
+            // MQTT 3.1.1 has no negative acknowledgement, so the message is dropped silently.
             Verdict::Full if !is_full_told => None,
             Verdict::Full | Verdict::Refused if is_v5 => Some(ReasonCode::QuotaExceeded),
             Verdict::Unavailable if is_v5 => Some(ReasonCode::ImplementationSpecificError),
-            // A PUBREC that refuses would end what may be going on.
+            // A negative PUBREC would end an exchange that may still be committed.
             Verdict::Unknown if is_v5 && kind == Some(AckKind::PubAck) => {
                 Some(ReasonCode::ImplementationSpecificError)
             }
             Verdict::Full | Verdict::Refused | Verdict::Unavailable | Verdict::Unknown => {
-                // A session in memory must not take their next try for a repetition.
+                // An in-memory session must not treat the retries as duplicates.
                 if verdict != Verdict::Unknown
                     && let Some(acks) = &connection.pending_acks
                     && let Some(session) =

@@ -1,5 +1,5 @@
-//! SUBSCRIBE and UNSUBSCRIBE of durable sessions: the state has the Subscription first, on every
-//! node that can be reached; then this engine's router, for QoS 0, and the interest of the others.
+//! SUBSCRIBE and UNSUBSCRIBE for durable sessions. Every reachable node applies the change first;
+//! then the local router (for QoS 0) and the advertised filters are updated.
 
 use std::sync::Arc;
 
@@ -19,15 +19,15 @@ use crate::state::{Operation, SessionRef};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, PacketId};
 
-/// A SUBSCRIBE on its way through the log.
+/// A SUBSCRIBE that awaits its Raft commit.
 #[derive(Debug)]
 pub(in crate::engine) struct DurableSubscribe {
     packet_id: PacketId,
-    /// One for each filter: the Subscription to make, or its reason code.
+    /// Per filter, the subscription to add or the reason code of its rejection.
     filters: Vec<Result<Subscription, ReasonCode>>,
 }
 
-/// An UNSUBSCRIBE on its way through the log.
+/// An UNSUBSCRIBE that awaits its Raft commit.
 #[derive(Debug)]
 pub(in crate::engine) struct DurableUnsubscribe {
     packet_id: PacketId,
@@ -36,7 +36,7 @@ pub(in crate::engine) struct DurableUnsubscribe {
 }
 
 impl Engine {
-    /// Proposes the Subscriptions that the client may have.
+    /// Proposes the authorised subscriptions of a SUBSCRIBE.
     pub(in crate::engine) fn propose_subscribe(
         &mut self,
         now: Millis,
@@ -52,7 +52,7 @@ impl Engine {
                 true => filter.and_then(|filter| {
                     self.deliveries().check_subscription(slot, &filter, subscribe.subscription_id)
                 }),
-                // More than a session may hold: not worth a look.
+                // Filters beyond the session's limit are rejected unchecked.
                 false => Err(ReasonCode::QuotaExceeded),
             });
         }
@@ -76,7 +76,7 @@ impl Engine {
         );
     }
 
-    /// Every node that can be reached has the Subscriptions: they are made here too.
+    /// Adds the subscriptions locally once every reachable node has applied them.
     pub(super) fn durable_subscribed(
         &mut self,
         now: Millis,
@@ -90,7 +90,7 @@ impl Engine {
         let session = self.connections.get(id).and_then(|connection| connection.session);
         let Some(slot) = session else { return };
         if let Some(DurableView { asked, .. }) = self.sessions.view_mut(slot) {
-            // Answers come in the order of the proposals.
+            // Outcomes arrive in proposal order.
             let count = subscribe.filters.iter().flatten().count();
             *asked = asked.split_off(count.min(asked.len()));
         }
@@ -120,7 +120,7 @@ impl Engine {
         }
     }
 
-    /// The state knows that the session has left a group, or never will.
+    /// Handles the success or failure of a proposal to leave a group.
     pub(super) fn has_left(&mut self, now: Millis, slot: SessionSlot, serial: u32) {
         let session = self.sessions.get_mut(slot).filter(|session| session.serial == serial);
         if let Some(view) = session.and_then(|session| session.durable.as_mut()) {
@@ -162,8 +162,8 @@ impl Engine {
 }
 
 impl Proposals<'_> {
-    /// Whether the session came with all that a client subscribes to, as devices do each time: then the
-    /// log has nothing to say. Where there are other brokers, it tells when all of them know.
+    /// Whether the resumed session already has all these subscriptions, so that no proposal is
+    /// needed. Single-broker only: in a cluster, the proposal confirms that all brokers have them.
     fn has_all(&self, slot: SessionSlot, asked: &DurableSubscribe) -> bool {
         let is_alone = self.durable.get().is_some_and(|durable| durable.store.is_alone());
         let session = self.sessions.get(slot).filter(|_| is_alone);
@@ -179,7 +179,7 @@ impl Proposals<'_> {
         })
     }
 
-    /// Proposes the end of Subscriptions, also of those that are on their way still.
+    /// Proposes removing subscriptions, including ones that are not yet committed.
     pub(in crate::engine) fn propose_client_unsubscribe(
         &mut self,
         id: ConnectionId,
@@ -209,13 +209,13 @@ impl Proposals<'_> {
         let packet_id = unsubscribe.packet_id;
         let answer = DurableUnsubscribe { packet_id, filters: filters.clone() };
         let meant: Vec<&str> = filters.iter().flatten().map(|filter| &**filter).collect();
-        // As far as a SUBSCRIBE before it, so that it does not overtake that one.
+        // Use the same `Reach` as SUBSCRIBE, so that it cannot overtake an earlier one.
         let wait = Wait::Unsubscribe(id, Box::new(answer));
         self.push_unsubscribe(slot, meant, wait, Reach::AppliedEverywhere);
     }
 
-    /// Proposes the end of Subscriptions. While a session leaves a group it is sent nothing: what it
-    /// was not sent goes to other members.
+    /// Proposes removing subscriptions. Delivery pauses while a session leaves a group, because its
+    /// unsent messages go to other members.
     fn push_unsubscribe(
         &mut self,
         slot: SessionSlot,
@@ -241,14 +241,14 @@ impl Proposals<'_> {
         self.durable.push_operation(&operation, Wait::Leave(slot, serial, Box::new(wait)), reach);
     }
 
-    /// A right was taken away: the Subscription ends.
+    /// Proposes removing a subscription that is no longer authorised.
     pub(in crate::engine) fn propose_unsubscribe(&mut self, slot: SessionSlot, filter: &str) {
         self.push_unsubscribe(slot, vec![filter], Wait::Nothing, Reach::Committed);
     }
 }
 
 impl Sessions {
-    /// From here on the session's Subscriptions may be other ones in the state.
+    /// Records that the session's replicated subscriptions may now differ from the local ones.
     fn subscriptions_change(&mut self, slot: SessionSlot) {
         if let Some(view) = self.view_mut(slot) {
             view.is_as_attached = false;
@@ -259,7 +259,7 @@ impl Sessions {
         self.get_mut(slot)?.durable.as_deref_mut()
     }
 
-    /// How the state names the session and its time on this connection.
+    /// The client ID and attachment number that identify the session in the replicated state.
     pub(in crate::engine) fn durable_key(&self, slot: SessionSlot) -> Option<(Box<str>, u64)> {
         let session = self.get(slot)?;
         let attachment = session.durable.as_ref()?.attachment;

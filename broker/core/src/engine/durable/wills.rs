@@ -1,6 +1,6 @@
-//! The will of a session in memory goes to the replicated state, and ends there (ADR 21).
+//! Stores the wills of in-memory sessions in the replicated state (ADR 21).
 //!
-//! The engine still decides when a will is due or dropped. The state publishes it.
+//! The engine still decides when a will is due or dropped. The replicated state publishes it.
 
 use std::sync::Arc;
 
@@ -20,24 +20,24 @@ use crate::session::{Session, SessionSlot};
 use crate::state::{KeepForm, Operation, SessionRef, WillKeeping, WillOperation};
 use crate::types::{ClientId, ConnectionId, Millis};
 
-/// Lost ends beyond which only those of wills in this node's copy of the state are proposed again.
+/// Above this many pending retries, only wills present in the local replica are retried.
 const UNCLEAR_ENDS_MAX: usize = 65_536;
 
-/// The end of a kept will. It is proposed until the state has it.
+/// A request to publish or cancel a replicated will. It is retried until committed.
 #[derive(Debug)]
 pub(in crate::engine) struct WillEnd {
     client_id: ClientId,
     claim: Claim,
     /// `None` if the will is dropped.
     due: Option<Due>,
-    /// The claim is held until the first answer. A client that returns at once then has to take it over,
+    /// The claim is held until the first outcome, so that an immediate reconnect needs a takeover,
     /// which waits for the will.
     holds_claim: bool,
-    /// The connection has ended before the state answered.
+    /// The connection closed before the will was confirmed as stored.
     is_abandoned: bool,
 }
 
-/// What the engine needs to publish the will without a quorum.
+/// The data needed to publish the will without a quorum.
 #[derive(Debug)]
 struct Due {
     will: Box<Will>,
@@ -46,7 +46,7 @@ struct Due {
 }
 
 impl WillEnd {
-    /// Takes the session's will, if it is the state's to publish.
+    /// Takes the session's will, if the replicated state must publish it.
     pub(in crate::engine) fn due(session: &mut Session, holds_claim: bool) -> Option<Self> {
         let will = session.will.take_if(|will| will.keeper != Keeper::Engine)?;
         let (authorizer, username) =
@@ -62,16 +62,15 @@ impl WillEnd {
 }
 
 impl Engine {
-    /// The engine is about to end, and couldn't deliver a will any more. The leader publishes those that
-    /// fall due from now on.
+    /// Leaves all further wills for the leader to publish, because this engine is shutting down.
     pub fn leave_wills(&mut self) {
         if let Some(durable) = self.durable.get_mut() {
             durable.leaves_wills = true;
         }
     }
 
-    /// Gives a new session's will to the state, and calls off that of an earlier connection. True if
-    /// CONNACK has to wait for that.
+    /// Proposes a new session's will and cancels the previous connection's. Returns true if CONNACK
+    /// must wait for the outcome.
     pub(in crate::engine) fn propose_will(&mut self, id: ConnectionId, slot: SessionSlot) -> bool {
         let (Some(durable), Some(session)) = (self.durable.proposer(), self.sessions.get_mut(slot))
         else {
@@ -86,7 +85,7 @@ impl Engine {
         let will = self.config.will_of(session.will.as_deref());
         if keeping == WillKeeping::CutOff || store.is_disk_low() {
             self.counters.limits.wills += u64::from(will.is_some());
-            // A claim that was granted without the leader is below all others.
+            // A claim granted without the leader sorts before all others.
             let is_earlier = |kept: &Claim| keeping == WillKeeping::CutOff || *kept < claim;
             if let Some(claim) = store.wills().holding(client_id).map(|it| it.1).filter(is_earlier)
             {
@@ -98,7 +97,7 @@ impl Engine {
             (Some(will), Some(own)) => {
                 own.keeper = Keeper::Asked;
                 let (username, will) = (session.identity.username.as_deref(), will_form(will));
-                // With half, all default shares of the memory stay below the point where publishers wait.
+                // Half keeps the sum of the default memory shares below the backpressure threshold.
                 let bytes_max = self.config.sessions.within(None).queued_bytes_total_max / 2;
                 WillOperation::Keep(KeepForm {
                     client_id,
@@ -120,7 +119,7 @@ impl Engine {
         true
     }
 
-    /// The state has answered [`Self::propose_will`].
+    /// Handles the outcome of [`Self::propose_will`].
     pub(super) fn will_answered(&mut self, now: Millis, id: ConnectionId, verdict: Verdict) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (Stage::Settling(pending), Some(slot)) = (&mut connection.stage, connection.session)
@@ -142,8 +141,8 @@ impl Engine {
         self.await_filters(now, id, slot);
     }
 
-    /// Closes a connection whose will the state has no longer. Subscribers may take its client for gone,
-    /// so it has to connect and announce itself again.
+    /// Closes a connection whose will is no longer in the replicated state. Subscribers may
+    /// consider the client offline, so it must reconnect and announce itself again.
     pub(super) fn check_will(&mut self, now: Millis, slot: SessionSlot) {
         let (Some(durable), Some(session)) = (self.durable.proposer(), self.sessions.get(slot))
         else {
@@ -162,7 +161,8 @@ impl Engine {
         }
     }
 
-    /// Has the state end a will. A broker that serves without a quorum tells those that it reaches itself.
+    /// Proposes publishing or cancelling a will. A broker that serves without a quorum publishes it
+    /// directly to the reachable subscribers.
     pub(in crate::engine) fn end_will(&mut self, now: Millis, mut end: WillEnd) {
         let Some(durable) = self.durable.proposer() else { return };
         if durable.leaves_wills && end.due.is_some() {
@@ -183,7 +183,7 @@ impl Engine {
         self.durable.propose_will_end(end);
     }
 
-    /// The end is known to the state, or lost.
+    /// Handles the outcome of publishing or cancelling a will.
     pub(super) fn will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: Verdict) {
         if std::mem::take(&mut end.holds_claim) {
             self.effects
@@ -199,7 +199,7 @@ impl Engine {
 }
 
 impl DurablePart {
-    /// The session's will is not to be published.
+    /// Cancels the session's will.
     pub(in crate::engine) fn drop_will(&mut self, session: &mut Session) {
         if session.will.take().is_some_and(|will| will.keeper != Keeper::Engine) {
             self.propose_will_end(WillEnd::dropped(session));
@@ -213,8 +213,8 @@ impl DurablePart {
         }
     }
 
-    /// A client is back before its dead broker counts as gone. Taking its durable session over would
-    /// publish the will.
+    /// Cancels the will of a client that reconnects before its failed broker is declared dead. The
+    /// session takeover would otherwise publish it.
     pub(super) fn call_off_stranded_will(&mut self, client_id: &str, claim: Claim) {
         let store = self.session_store().filter(|store| store.has_feature(Feature::KeptWills));
         if let Some(attachment) =

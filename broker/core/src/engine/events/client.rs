@@ -1,5 +1,5 @@
-//! Events about connections and Subscriptions. They are offered at once, so that they keep their
-//! place among the client's messages.
+//! Connection and subscription events. They are proposed immediately, which keeps them in order
+//! with the client's messages.
 
 use serde_json::{Value, json};
 
@@ -15,21 +15,21 @@ use crate::hooks::{Subject, Ticket};
 use crate::session::{SessionSlot, Subscription};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
-/// What is known of a CONNECT that is answered.
+/// The source of the CONNECT details for a CONNACK event.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) enum Attempt<'a> {
-    /// The packet, which is refused at once.
+    /// The packet itself, when it is rejected immediately.
     Packet(&'a Connect<'a>),
-    /// The connection's stage held this.
+    /// The pending CONNECT, already taken from the connection.
     Pending(&'a PendingConnect),
-    /// The connection's stage still holds it. Otherwise no event is made.
+    /// The pending CONNECT in the connection's stage. Without one, no event is emitted.
     InStage,
     /// The packet could not be read.
     Unreadable,
 }
 
 impl Engine {
-    /// A CONNECT is accepted or refused.
+    /// Emits the event for an accepted or rejected CONNECT.
     pub(in crate::engine) fn emit_connack(
         &mut self,
         now: Millis,
@@ -38,7 +38,7 @@ impl Engine {
         reason_code: ReasonCode,
     ) {
         if !self.durable.wants(Event::ConnAck)
-            // A refused client can't be slowed down, and must not fill the queue of proposals.
+            // A rejected client cannot be throttled, and must not fill the proposal queue.
             || (reason_code != ReasonCode::Success && !self.deliveries().has_room_for_events())
         {
             return;
@@ -66,7 +66,7 @@ impl Engine {
         self.emit_of_connection(Event::ConnAck, id, stamp, fields);
     }
 
-    /// A client has got its CONNACK, with this Keep Alive.
+    /// Emits the connected event, with the granted Keep Alive.
     pub(in crate::engine) fn emit_connected(
         &mut self,
         now: Millis,
@@ -83,7 +83,7 @@ impl Engine {
         self.emit_of_connection(Event::Connected, id, stamp, fields);
     }
 
-    /// A connection is about to end. A client that has not got in makes no event.
+    /// Emits the disconnected event before a close, unless the client was never accepted.
     pub(in crate::engine) fn emit_disconnected(
         &mut self,
         now: Millis,
@@ -102,7 +102,7 @@ impl Engine {
         self.emit_of_connection(Event::Disconnected, id, stamp, fields);
     }
 
-    /// A session has gained or lost a Subscription.
+    /// Emits the event for an added or removed subscription.
     pub(in crate::engine) fn emit_subscription(
         &mut self,
         now: Millis,
@@ -121,7 +121,7 @@ impl Engine {
         self.stamp_of_client(now, event, slot)
     }
 
-    /// A caller makes none of these events: a rule would take its user's device for gone.
+    /// HTTP callers emit no client events: a rule would conclude that the device is offline.
     fn stamp_of_client(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
         let stamp = self.deliveries().event_stamp(now, event, slot)?;
         (!self.sessions.get(slot)?.client_id.is_http()).then_some(stamp)
@@ -146,7 +146,7 @@ fn terms(clean_start: bool, keep_alive: u16, expiry: u32) -> Value {
     json!({"clean_start": clean_start, "keepalive": keep_alive, "expiry_interval": expiry})
 }
 
-/// EMQX's word for why the broker ends a connection.
+/// The EMQX-compatible reason for a broker-initiated disconnect.
 pub(in crate::engine) fn disconnect_reason(fault: Option<Fault>) -> String {
     let word = match fault.map(|fault| fault.reason_code()) {
         None => "internal_error",
@@ -158,7 +158,7 @@ pub(in crate::engine) fn disconnect_reason(fault: Option<Fault>) -> String {
     word.to_owned()
 }
 
-/// EMQX has other words for the return codes of MQTT 3.
+/// EMQX uses different names for MQTT 3 return codes.
 fn connack_reason(reason_code: ReasonCode, version: ProtocolVersion) -> String {
     let word = match (reason_code, version.is_v5()) {
         (ReasonCode::Success, false) => "connection_accepted",
@@ -170,7 +170,6 @@ fn connack_reason(reason_code: ReasonCode, version: ProtocolVersion) -> String {
     word.to_owned()
 }
 
-/// The name of a reason code in lower case, with `_` between its words.
 pub(in crate::engine) fn snake_case(name: &str) -> String {
     let name = name.replace("QoS", "Qos").replace("UserName", "Username");
     let mut word = String::new();

@@ -1,4 +1,4 @@
-//! Events about messages that are dropped, have expired or fail a schema.
+//! Events for messages that are dropped, expire or fail schema validation.
 
 use data_encoding::HEXLOWER;
 use serde_json::{Value, json};
@@ -19,17 +19,17 @@ use crate::state::{Loss, Selection, Undelivered};
 use crate::stored::StoredMessage;
 use crate::types::Millis;
 
-/// A User Property on everything that follows from an event about a dropped delivery. Such a message
-/// makes no further event when it is dropped, or a full queue would feed a rule without end.
+/// A User Property on all messages derived from a dropped-delivery event. Dropping such a message
+/// emits no further event, or a full queue would trigger a rule endlessly.
 pub const LOOP_GUARD_PROPERTY: &str = "dunlin-after-drop";
 
-/// An event leaves out a longer payload, since one message may be dropped for many subscribers.
+/// Events omit larger payloads, because one message may be dropped for many subscribers.
 const PAYLOAD_BYTES_MAX: usize = 64 * 1024;
-/// While so many bytes wait for the log, drops and refusals appear only in the counters.
+/// Above this many uncommitted bytes, drops and rejections are counted but emit no events.
 const BACKLOG_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl Engine {
-    /// The message of this session's client reaches nobody.
+    /// Emits the event for a client's message that reaches no subscriber.
     #[inline]
     pub(in crate::engine) fn emit_dropped(
         &mut self,
@@ -54,7 +54,7 @@ impl Engine {
 }
 
 impl Deliveries<'_> {
-    /// This session does not get a message.
+    /// Emits the event for a delivery dropped for this session.
     #[cold]
     pub(in crate::engine) fn emit_undelivered(
         &mut self,
@@ -69,7 +69,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// A message has expired in the queue of a session in memory.
+    /// Emits the event for a message that expired in an in-memory queue.
     #[cold]
     pub(in crate::engine) fn emit_expired(
         &mut self,
@@ -85,7 +85,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// The same for a durable session.
+    /// Emits the event for a message that expired in a durable queue.
     #[cold]
     pub(in crate::engine) fn emit_expired_stored(
         &mut self,
@@ -99,7 +99,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// A session in memory expires with its queue. Messages of groups go to other members.
+    /// Emits events for an expiring in-memory session's queue, except redispatched messages.
     #[cold]
     pub(in crate::engine) fn emit_expired_queue(&mut self, now: Millis, slot: SessionSlot) {
         let is_wanted =
@@ -110,7 +110,7 @@ impl Deliveries<'_> {
         messages.iter().for_each(|message| self.emit_expired(now, slot, message));
     }
 
-    /// The replicated state has dropped these deliveries.
+    /// Emits events for deliveries dropped by the replicated state.
     pub(in crate::engine) fn emit_state_drops(&mut self, drops: &[Undelivered]) {
         self.outputs().tap(|tap| tap.lost_in_state(drops));
         if !self.durable.wants(Event::DeliveryDropped) {
@@ -122,7 +122,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// Retention has taken so many messages from a reader of this session.
+    /// Emits the event for stream messages that retention removed before they were read.
     pub(in crate::engine) fn emit_overtaken(
         &mut self,
         now: Millis,
@@ -143,7 +143,7 @@ impl Deliveries<'_> {
         }
     }
 
-    /// A message has failed a schema. Without `publish`, a connection has.
+    /// Emits a schema failure event for a message or, without `publish`, for a connection.
     pub(in crate::engine) fn emit_failure(
         &mut self,
         failure: &Failure,
@@ -183,7 +183,7 @@ impl Deliveries<'_> {
     }
 }
 
-/// The payload of the event about a failure.
+/// Builds the payload of a schema failure event.
 pub(crate) fn failure_event(
     failure: &Failure,
     stamp: &Stamp,
@@ -194,7 +194,7 @@ pub(crate) fn failure_event(
 
 fn failure_fields(failure: &Failure, publish: Option<&Publish<'_>>) -> Value {
     let Failure { schema, reason, outcome } = failure;
-    // The event has the payload too.
+    // No redaction is needed, because the event includes the payload.
     let reason = reason.reveal();
     let mut fields = publish.map_or_else(|| json!({"reason": reason}), |it| fields(it, reason));
     (fields["validation"], fields["outcome"]) = (json!(schema), json!(outcome));

@@ -1,5 +1,5 @@
-//! Events for rules: JSON messages below `$events/` that only feeds get. Topics and fields are
-//! EMQX's, and `docs/reference/events.md` lists them. An event is made only if a feed wants it.
+//! Broker events for rules: JSON messages under `$events/`, emitted only if a feed matches and
+//! delivered only to feeds. Topics and fields follow EMQX; see `docs/reference/rules.md#events`.
 
 mod client;
 mod message;
@@ -29,11 +29,11 @@ pub(super) enum Event {
     ConnAck,
     Subscribed,
     Unsubscribed,
-    /// A client's message reaches nobody.
+    /// A client's message reaches no subscriber.
     MessageDropped,
     /// One subscriber does not get a message.
     DeliveryDropped,
-    /// A message or a connection fails a schema.
+    /// A message or a connection fails schema validation.
     SchemaFailed,
     /// Retention has removed messages that a reader of a stream had not read.
     Overtaken,
@@ -52,7 +52,7 @@ const NAMES: [(&str, &str); 9] = [
     ("$events/stream_overtaken", "stream.overtaken"),
 ];
 
-/// The events of the current pass, and the kinds that feeds want.
+/// The events of the current iteration, and the event kinds that feeds subscribe to.
 #[derive(Debug, Default)]
 pub(super) struct Events {
     /// The version of the feeds that `wanted` was computed for.
@@ -82,7 +82,7 @@ impl DurablePart {
         }
     }
 
-    /// The stamp names the client that the event is about.
+    /// Buffers an event. `stamp` identifies the client that it concerns.
     fn emit(&mut self, event: Event, stamp: Stamp, fields: Value) {
         let Some(events) = self.events() else { return };
         let payload = payload_of(event, &stamp, fields);
@@ -103,7 +103,7 @@ fn payload_of(event: Event, stamp: &Stamp, mut fields: Value) -> String {
 }
 
 impl Deliveries<'_> {
-    /// The stamp of an event about a session; `None` if no feed wants the event.
+    /// The origin metadata for a session's event; `None` if no feed subscribes to it.
     #[inline]
     fn event_stamp(&mut self, now: Millis, event: Event, slot: SessionSlot) -> Option<Stamp> {
         if !self.durable.wants(event) {
@@ -118,7 +118,7 @@ impl Deliveries<'_> {
 }
 
 impl Engine {
-    /// A client that causes events faster than the log takes them is slowed down like a publisher.
+    /// Proposes a client's events, and pauses the client if the Raft log cannot keep up.
     pub(super) fn offer_events_of(&mut self, slot: SessionSlot) {
         self.offer_events();
         let connection = self.sessions.get(slot).and_then(|session| session.connection);
@@ -127,7 +127,7 @@ impl Engine {
         }
     }
 
-    /// Hands the events that were made so far to their feeds.
+    /// Proposes the buffered events to their feeds.
     #[inline]
     pub(super) fn offer_events(&mut self) {
         let Some(events) = self.durable.events().filter(|events| events.bytes > 0) else { return };

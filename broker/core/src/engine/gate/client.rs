@@ -1,4 +1,4 @@
-//! A client's PUBLISH at the gate, and the end of its connection.
+//! Validates client publishes, and runs connection-level checks on disconnect.
 
 use broker_admin_api::{ClientEventKind, TraceVerdict};
 use broker_policy::realm::name_of;
@@ -18,7 +18,7 @@ use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
-    /// Admits a message whose route is not known to be without checks.
+    /// Admits a message whose route may require validation.
     #[inline(never)]
     pub(in crate::engine) fn admit_at_gate(
         &mut self,
@@ -40,7 +40,7 @@ impl Engine {
         decided.map(Admitted::Decided).inspect_err(|_| self.uncount_publish(slot, publish))
     }
 
-    /// Asks the schemas and then the extensions, each once however often the packet waits.
+    /// Runs the schemas and then the extension hooks, once each even if the packet is retried.
     #[inline]
     fn decide(
         &mut self,
@@ -76,8 +76,8 @@ impl Engine {
         }
     }
 
-    /// Admits a message to a `$delayed` topic. Its publisher hears of a refusal now. Everything else is
-    /// decided when the message is due.
+    /// Admits a `$delayed` message. A rejection is reported to the publisher now; all other results
+    /// are determined when the message is due.
     #[cold]
     pub(in crate::engine) fn admit_delayed(
         &mut self,
@@ -138,7 +138,7 @@ impl Engine {
         }
     }
 
-    /// Does what the gate has decided. `None`: the message is refused, and its publisher is told.
+    /// Applies a validation decision. `None`: the message is rejected and the publisher notified.
     #[inline(never)]
     pub(in crate::engine) fn follow_decision(
         &mut self,
@@ -160,7 +160,7 @@ impl Engine {
         Some(outcome)
     }
 
-    /// The message that goes on after a decision. `None`: it is refused, and its publisher is told.
+    /// The message to route after validation. `None`: it is rejected and the publisher notified.
     pub(in crate::engine) fn made_by<'a>(
         &mut self,
         now: Millis,
@@ -183,7 +183,7 @@ impl Engine {
             self.outputs()
                 .tap(|tap| tap.taken(session, publish, TraceVerdict::None, why().redacted()));
         }
-        // It takes the place of the client's packet in the exchange of its QoS.
+        // The transformed message keeps the original's QoS and packet ID.
         Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
     }
 
@@ -201,7 +201,7 @@ impl Engine {
         if code.is_error() {
             self.emit_dropped(now, session, publish, code);
         }
-        // MQTT 3 has one way to ask for the message again.
+        // In MQTT 3, only a disconnect makes the client resend.
         let is_for_later = decision.remark.as_ref().is_some_and(|remark| remark.is_transient)
             && publish.packet_id.is_some()
             && !self.connections.version(slot_of(id)).is_v5();
@@ -218,7 +218,7 @@ impl Engine {
         self.hang_up(now, id, WillFate::Published);
     }
 
-    /// A session's connection ends: the gate judges it as a whole, and forgets it.
+    /// Runs the connection-level checks on disconnect, and drops the validation state.
     #[inline]
     pub(in crate::engine) fn leave_gate(&mut self, now: Millis, id: ConnectionId, of: SessionSlot) {
         if let Some(visitor) = self.gating.visitors.get_mut(slot_of(id) as usize)

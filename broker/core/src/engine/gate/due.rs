@@ -1,4 +1,4 @@
-//! Wills and delayed messages at the gate.
+//! Validates wills and delayed messages when they become due.
 
 use std::collections::VecDeque;
 
@@ -14,13 +14,13 @@ use crate::hooks::{Ruling, Ticket};
 use crate::router::{Author, Message};
 use crate::types::{ClientId, Millis};
 
-/// While so many wait for a ruling, delayed messages stay where their bytes are counted.
+/// Maximum messages awaiting a hook result. Further delayed messages stay in their store.
 const WAITING_MAX: usize = 64;
 
-/// Due messages that wait for a ruling, or behind one that does. Each will has had a session.
+/// Wills and delayed messages queued for hook results. The session count bounds the wills.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// The number of the first one.
+    /// The sequence number of the first entry.
     first: u64,
     waiting: VecDeque<Waiting>,
 }
@@ -34,7 +34,7 @@ struct Waiting {
 }
 
 impl Engine {
-    /// Publishes a will or a delayed message whose rights are checked, as far as the gate lets it.
+    /// Validates and publishes an already authorised will or delayed message.
     pub(in crate::engine) fn publish_due(
         &mut self,
         now: Millis,
@@ -60,7 +60,7 @@ impl Engine {
                 self.follow_due(now, publish, publisher, source, Decision::ruled(decision, ruling));
             }
             Some(ruling) => {
-                // It has been a packet, so it fits into one.
+                // The message came from a packet, so it fits in one.
                 let Ok(message) = Message::new(publish, expiry(now, publish)) else { return };
                 let source = (kind, ClientId::new(client_id), username.map(Box::from));
                 self.gating.due.waiting.push_back(Waiting { message, source, decision, ruling });
@@ -74,7 +74,7 @@ impl Engine {
         !self.gating.due.waiting.is_empty()
     }
 
-    /// Whether another delayed message may become due.
+    /// Whether the validation queue can accept another delayed message.
     pub(in crate::engine) fn takes_due(&self) -> bool {
         self.gating.due.waiting.len() < WAITING_MAX
     }
@@ -125,9 +125,9 @@ impl Engine {
         self.publish_further(now, also, author);
     }
 
-    /// Publishes what the gate has made beside a client's message.
+    /// Publishes the additional messages that validation produced.
     pub(super) fn publish_further(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
-        let source = Source("a copy by a schema", of.client_id, of.username);
+        let source = Source("a copy published by a schema", of.client_id, of.username);
         for made in further {
             if let Some(made) = self.packet_of(now, made) {
                 self.enter(now, &made, Publisher::Gone(0), source, None);
@@ -135,7 +135,7 @@ impl Engine {
         }
     }
 
-    /// A retained message has no `author` on a topic that the gate chose: nobody has the right to it.
+    /// A retained message has no `author` if validation chose its topic, as no ACL covers that.
     fn enter(
         &mut self,
         now: Millis,

@@ -1,4 +1,4 @@
-//! The engine's side of the [gate](crate::gate): what it asks, and what it does with the answer.
+//! Calls [message validation](crate::gate) (schemas and extension hooks) and applies the results.
 
 mod client;
 mod due;
@@ -20,26 +20,26 @@ use crate::hooks::Hooks;
 use crate::router::{Author, Message, RouteChecks};
 use crate::types::{ConnectionId, Millis};
 
-/// An engine's gate, and those who use it. It holds no memory until a message is checked.
+/// An engine's validation state. It allocates nothing until a message is validated.
 #[derive(Debug, Default)]
 pub(super) struct Gating {
     pub(super) gate: Option<Box<dyn Gate>>,
     pub(super) hooks: Option<Box<dyn Hooks>>,
-    /// By the slot of the connection.
+    /// Indexed by connection slot.
     visitors: Vec<Visitor>,
-    /// The gate's work since the last round of turns.
+    /// The validation work done since the budget was last reset.
     pub(super) steps: u64,
-    /// Connections whose next PUBLISH waits for its turn, each once.
+    /// Connections whose next PUBLISH waits for validation budget, without duplicates.
     waiting: VecDeque<ConnectionId>,
     /// When the first of them began to wait.
     since: Millis,
-    /// Whether the present packet has waited already, and so waits no more.
+    /// Whether the current packet has already waited for budget, and so is exempt.
     pub(super) has_waited: bool,
     /// Wills and delayed messages that wait for extensions.
     due: due::Line,
 }
 
-/// A connection that has published to a checked topic, or that extensions remember.
+/// The schema and extension state of one connection.
 #[derive(Debug, Default)]
 struct Visitor {
     memory: Memory,
@@ -47,13 +47,13 @@ struct Visitor {
 }
 
 impl Engine {
-    /// From now on every message that enters here passes this gate.
+    /// Sets the validator for all messages subsequently published on this engine.
     pub fn set_gate(&mut self, gate: Option<Box<dyn Gate>>) {
         self.gating.gate = gate;
         self.router.forget_checks();
     }
 
-    /// What the gate would do with a message. Nothing is counted. `None`: it passes as it is.
+    /// Validates a message as a dry run, without counting it. `None`: it passes unchanged.
     pub fn try_gate(
         &mut self,
         now: Millis,
@@ -63,7 +63,7 @@ impl Engine {
         self.gating.judge_alone(now, author, publish, Purpose::Trial)
     }
 
-    /// Counts a message that nobody gets, and says how a trace shows it. A discarded one is no error.
+    /// Counts a rejected message and returns its trace verdict. A discard is not an error.
     fn count_refusal(&mut self, decision: &Decision) -> TraceVerdict {
         match &decision.remark {
             None => self.counters.dropped.count(DropReason::SchemaRefused),
@@ -75,7 +75,7 @@ impl Engine {
         TraceVerdict::Refused
     }
 
-    /// Tells rules of failures, and keeps a flagged message for review.
+    /// Emits failure events for rules, and stores a flagged message for review.
     fn report(&mut self, failures: &[Failure], stamp: &Stamp, publish: Option<&Publish<'_>>) {
         for failure in failures {
             self.deliveries().emit_failure(failure, stamp, publish);
@@ -87,7 +87,7 @@ impl Engine {
         }
     }
 
-    /// A message that the gate has made, as a packet. Its expiry keeps to the configuration's limit.
+    /// Converts a message produced by validation to a packet, with its expiry capped.
     pub(super) fn packet_of<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
         let mut publish = made.publish_at(now)?;
         self.cap_expiry(&mut publish);
@@ -104,7 +104,7 @@ impl Engine {
 }
 
 impl Gating {
-    /// The extensions, with what they remember of the connection in this slot.
+    /// Returns the hooks and their state for this connection.
     #[inline]
     pub(super) fn hooks_with(
         &mut self,
@@ -113,12 +113,12 @@ impl Gating {
         (self.hooks.as_mut(), slot.map(|slot| &mut visitor(&mut self.visitors, slot).hooks_memory))
     }
 
-    /// Forgets a connection that ends.
+    /// Drops the state of a closing connection.
     pub(super) fn forget(&mut self, slot: ConnectionSlot) {
         self.visitors.get_mut(slot as usize).map(std::mem::take);
     }
 
-    /// What is to be checked on a topic.
+    /// The checks that apply to a topic.
     fn checks(&self, topic: &str) -> RouteChecks {
         let checks = self.gate.as_ref().and_then(|gate| gate.checks(topic));
         match (checks, self.hooks.as_ref().is_some_and(|hooks| hooks.sees(topic))) {
@@ -127,7 +127,7 @@ impl Gating {
         }
     }
 
-    /// Judges a message that comes without a connection.
+    /// Validates a message that has no connection.
     fn judge_alone(
         &mut self,
         now: Millis,

@@ -1,7 +1,7 @@
-//! Publishers take turns when the gate has much to do, so that a worker's pass stays short.
+//! Limits validation work per event-loop iteration, and shares it fairly among publishers.
 //!
-//! A PUBLISH that finds the pass's share used up stays at the front of its connection's input, which
-//! is paused. Connections go on in the order in which they stopped. Unchecked topics never wait.
+//! Once the budget is spent, a PUBLISH stays in the input buffer and pauses its connection.
+//! Connections resume in FIFO order. Topics without validation never wait.
 
 use super::Gating;
 use crate::connection::{ConnectionSlot, PauseReason};
@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
 use crate::types::Millis;
 
-/// The gate's work in one pass, in steps of the meter. The message that reaches it is finished.
+/// The validation budget per iteration, in metered steps. A started message always finishes.
 pub(in crate::engine) const PASS_STEPS_MAX: u64 = 500_000;
 
 impl Gating {
@@ -19,8 +19,8 @@ impl Gating {
 }
 
 impl Engine {
-    /// When the next share begins, if anybody needs it: at once, in a pass of its own. Hooks that find the
-    /// share used up don't wait for it, but run elsewhere until then.
+    /// When to reset the budget, if needed: immediately, in a new iteration. While it is spent,
+    /// hooks run on other threads instead of waiting.
     pub(in crate::engine) fn next_turn(&self) -> Option<Millis> {
         let hooked = self.connections.hooked.as_ref();
         let is_wanted = hooked.is_some_and(|it| it.has_ready() || self.gating.is_spent());
@@ -35,14 +35,14 @@ impl Engine {
         }
         let Some(connection) = self.connections.at(slot) else { return Ok(()) };
         if gating.waiting.is_empty() {
-            // A timer of this millisecond may have to wait for the next one.
+            // A timer set for the current millisecond might not fire until the next.
             gating.since = Millis(now.0.saturating_sub(1));
         }
         gating.waiting.push_back(connection.id);
         Err(Interrupt::Blocked(PauseReason::ValidationBudget))
     }
 
-    /// Begins a new share of work, and gives it to those who wait.
+    /// Resets the budget and resumes the waiting connections.
     pub(in crate::engine) fn take_turns(&mut self, now: Millis) {
         (self.gating.steps, self.gating.since) = (0, now);
         if let Some(hooked) = &mut self.connections.hooked {

@@ -1,8 +1,8 @@
-//! Messages for clients at the hooks.
+//! Runs extension hooks on outbound messages.
 //!
-//! Such a message counts as sent: it has its Packet Identifier, and its session keeps it as usual. It is
-//! only held before the connection's output, and counts towards that output's limit. A message that the
-//! hooks withhold is settled as if the client had acknowledged it.
+//! A held message counts as sent: it has a packet ID and is in flight as usual. It waits ahead of
+//! the output buffer and counts towards that buffer's limit. A message that a hook withholds is
+//! completed as if the client had acknowledged it.
 
 use broker_policy::Action;
 
@@ -20,7 +20,7 @@ use crate::state::LeaseEnd;
 use crate::topic::matches;
 use crate::types::{Millis, QoS, SubscriptionId};
 
-/// The work for a held message beside its hooks, in steps.
+/// The cost of releasing a held message, in steps, excluding its hooks.
 const RELEASE_STEPS: u64 = 1_000;
 
 impl Outputs<'_> {
@@ -64,7 +64,7 @@ impl Outputs<'_> {
 }
 
 impl Engine {
-    /// Shows held messages to the hooks, one of each connection in turn, for one share of work.
+    /// Runs hooks on held messages, round-robin across connections, within one work budget.
     #[inline]
     pub(in crate::engine) fn release_held(&mut self) {
         while let Some(hooked) = &mut self.connections.hooked
@@ -103,7 +103,7 @@ impl Engine {
         let Some(session) = self.connections.at(slot).and_then(|it| it.session) else { return };
         let Some(client) = self.sessions.get(session) else { return };
         let header = held.header;
-        // A client may answer a message that it got on its last connection.
+        // The client may have acknowledged a copy from its previous connection.
         if header.packet_id.is_some_and(|id| header.dup && !client.in_flight.is_unanswered(id)) {
             return self.pump(now, session);
         }
@@ -137,7 +137,7 @@ impl Engine {
         };
         if let Some(packet_id) = header.packet_id.filter(|_| !is_sent) {
             self.readers.delivered(session, packet_id, LeaseEnd::Passed);
-            // An error says that the client has answered what it never got.
+            // An error means that the client acknowledged a message that it never received.
             let _ = match header.qos {
                 // The client may have it from its last connection, and then waits for PUBREL.
                 QoS::ExactlyOnce if header.dup => {
@@ -150,8 +150,8 @@ impl Engine {
         self.pump(now, session);
     }
 
-    /// Takes the first held message out, and puts the connection back in line. A message that was promised
-    /// stays if the extension could not look at it. The hooks pace such rulings.
+    /// Pops the first held message and requeues the connection. A QoS 1 or 2 message stays if the
+    /// extension was unavailable; the hooks rate limit those retries.
     fn take_first(&mut self, now: Millis, slot: ConnectionSlot, ruling: &Ruling) -> Option<Held> {
         let is_for_later = matches!(ruling, Ruling::Refused(remark) if remark.is_transient);
         let held = &mut self.connections.hooked_mut(slot)?.held;

@@ -1,4 +1,4 @@
-//! The filters of SUBSCRIBE and UNSUBSCRIBE at the hooks: one ruling for each, before any of them counts.
+//! Runs extension hooks on all filters of a SUBSCRIBE or UNSUBSCRIBE before any takes effect.
 
 use broker_policy::authorizer::after_group;
 
@@ -11,8 +11,8 @@ use crate::hooks::{Ruling, Subject, Ticket};
 use crate::types::{Millis, PacketId, QoS};
 
 impl Engine {
-    /// The rulings on a packet's filters, as far as a session could hold them.
-    /// A blocked packet is retried with one more hook result.
+    /// Collects the hook results for a packet's filters, up to the subscription limit. A blocked
+    /// packet is retried with one more hook result.
     #[cold]
     pub(in crate::engine) fn rule_filters<'a>(
         &mut self,
@@ -72,7 +72,7 @@ fn merge(text: &str, written: &mut Ruling, real: Ruling) {
 }
 
 impl Connections {
-    /// Has the packet's answer give the reason of the first refusal.
+    /// Uses the first rejection's text as the acknowledgement's Reason String.
     pub(in crate::engine) fn explain(
         &mut self,
         slot: ConnectionSlot,
@@ -85,7 +85,7 @@ impl Connections {
     }
 }
 
-/// A filter as the hooks have left it.
+/// Applies a hook result to a filter.
 pub(in crate::engine) fn ruled_filter<'a>(
     filter: &'a str,
     ruling: Option<&'a Ruling>,
@@ -97,7 +97,7 @@ pub(in crate::engine) fn ruled_filter<'a>(
     }
 }
 
-/// Each filter of a SUBSCRIBE as the hooks have left it. A client gets no higher QoS than it asked for.
+/// Applies the hook results to a SUBSCRIBE's filters. Hooks cannot raise the requested QoS.
 pub(in crate::engine) fn ruled_subscriptions<'a>(
     subscribe: &Subscribe<'a>,
     rulings: &'a [Ruling],

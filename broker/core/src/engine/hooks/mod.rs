@@ -1,7 +1,7 @@
-//! The engine's side of the [hooks](crate::hooks): what it asks, and what waits meanwhile.
+//! Calls extension [hooks](crate::hooks), and holds packets and messages until they return.
 //!
-//! A packet waits at the front of its connection's input, as it does for a source of identity. A message
-//! for a client waits before its output. A PUBLISH meets the hooks in `gate`.
+//! An inbound packet stays in the input buffer, as for external authorisation. An outbound message
+//! waits ahead of the output buffer. PUBLISH hooks are called from `validation`.
 
 mod deliveries;
 mod filters;
@@ -21,7 +21,7 @@ use crate::router::Author;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
-    /// From now on these extensions are asked. The rulings that earlier ones owe still count.
+    /// Replaces the extension hooks. Pending results of the previous ones still apply.
     pub fn set_hooks(&mut self, hooks: Option<Box<dyn Hooks>>) {
         if hooks.is_none() && self.gating.hooks.is_none() {
             return;
@@ -33,7 +33,7 @@ impl Engine {
         self.gating.hooks = hooks;
     }
 
-    /// Gives the ruling that [`Hooks::ask`] has left open. What has waited goes on, if it is still there.
+    /// Supplies a result that [`Hooks::ask`] deferred, and resumes any work still waiting for it.
     pub fn ruled(&mut self, now: Millis, ticket: Ticket, ruling: Ruling) {
         let is_open = |id| self.connections.get(id).is_some_and(|state| state.is_open());
         match ticket {
@@ -51,14 +51,14 @@ impl Engine {
         }
     }
 
-    /// What a login's hooks are told of a connection, and what extensions remember of it.
+    /// The connection details for login hooks, and the extensions' per-connection state.
     pub fn link_of(&mut self, id: ConnectionId) -> Option<(Link<'_>, Option<&mut Memory>)> {
         self.connections.get(id).filter(|connection| !connection.is_closing())?;
         let slot = Some(slot_of(id)).filter(|_| self.connections.wants(|it| it.memory));
         Some((self.connections.link(slot_of(id))?, self.gating.hooks_with(slot).1))
     }
 
-    /// Refuses a client that is not in yet, or ends the connection of one that is, in an extension's words.
+    /// Rejects or disconnects a client with a reason supplied by an extension.
     pub fn refuse_saying(
         &mut self,
         now: Millis,
@@ -84,7 +84,7 @@ impl Engine {
         self.turn_away(now, id, code);
     }
 
-    /// Asks about a connection's packet or message. `None`: the ruling follows.
+    /// Calls the hooks for a connection's packet or message. `None`: the result is deferred.
     #[inline]
     pub(super) fn ask_hooks(
         &mut self,
@@ -97,7 +97,7 @@ impl Engine {
         let Some((client_id, identity)) = connection.client(&self.sessions) else {
             return Some(Ruling::Pass);
         };
-        // Messages take turns instead, in either direction.
+        // Inbound and outbound messages wait for budget instead.
         let takes_turns = matches!(subject, Subject::Publish(_) | Subject::Deliver(_));
         let question = Question {
             subject,
@@ -120,7 +120,7 @@ impl Engine {
         ruling
     }
 
-    /// Asks about a message that comes without a connection.
+    /// Calls the hooks for a message that has no connection.
     pub(super) fn ask_hooks_alone(
         &mut self,
         now: Millis,
@@ -138,14 +138,14 @@ impl Engine {
         ruling
     }
 
-    /// The packet that has waited is dealt with, whether it has used its rulings or not.
+    /// Clears the hook results of a packet that has been handled, whether used or not.
     pub(super) fn forget_rulings(&mut self, id: ConnectionId) {
         if let Some(client) = self.connections.hooked_mut(slot_of(id)) {
             (client.rulings, client.decision) = (Vec::new(), None);
         }
     }
 
-    /// A connection ends. Its session still has the messages that were held for it.
+    /// Drops a closing connection's hook state. Held messages remain in its session.
     #[inline]
     pub(super) fn leave_hooks(&mut self, id: ConnectionId) {
         if let Some(hooked) = &mut self.connections.hooked {

@@ -17,8 +17,8 @@ use crate::state::StoredQueue;
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
 impl Inspector<'_> {
-    /// One short step of a listing, which starts at 0. Gives the start of the next step. The page is
-    /// offered every session once that exists from the first step to the last.
+    /// Lists one batch of clients, starting at cursor 0, and returns the next cursor. Every session
+    /// that exists throughout the scan is visited once.
     pub fn list_clients(&self, from: usize, page: &mut ClientPage<'_>) -> Option<usize> {
         page.offer_some(from..self.0.sessions.slot_count(), |slot| {
             self.listed(self.0.sessions.get(slot.try_into().ok()?)?)
@@ -54,7 +54,7 @@ impl Inspector<'_> {
         self.0.connections.of(session).map(|it| (it.id, it.listener))
     }
 
-    /// `None` for the remains of a session that lives elsewhere now, and for a caller's.
+    /// `None` for a handover stub or an HTTP caller's session.
     fn listed<'a>(&'a self, session: &'a Session) -> Option<Listed<'a>> {
         let has_left = session.durable.is_some() && session.connection.is_none();
         let is_here = !has_left && session.has_claim();
@@ -73,7 +73,7 @@ impl Listed<'_> {
         Some(self.engine.durable.session_store()?.queue_of(self.session.client_id.as_str()))
     }
 
-    /// As [`Self::stored`], but it spares the look-up for a client that has taken all its messages.
+    /// Like [`Self::stored`], but skips the lookup for a client with no backlog.
     fn backlog(&self) -> Option<StoredQueue> {
         let view = self.session.durable.as_ref()?;
         match view.has_more || self.session.in_flight.unacknowledged() > 0 {

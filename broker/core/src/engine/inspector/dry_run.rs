@@ -18,17 +18,17 @@ use crate::types::{Millis, ProtocolVersion, QoS};
 /// Why a message goes to no subscriber.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// The client is banned; the text says what is, and until when.
-    #[error("the client can't connect: {0}")]
+    /// The client is banned. The text gives the ban's subject and expiry.
+    #[error("the client cannot connect: {0}")]
     Banned(String),
     /// The topic breaks a rule or a limit.
     #[error("the topic is invalid: {0}")]
     Topic(#[from] TopicError),
-    /// The parts make no packet.
+    /// The message cannot be encoded as a packet.
     #[error("the message is invalid: {0}")]
     Packet(#[from] EncodeError),
     /// The packet is too large.
-    #[error("the packet has {bytes} bytes, and at most {max} are taken: send less")]
+    #[error("the packet has {bytes} bytes, but the limit is {max}: send a smaller message")]
     PacketTooLarge {
         /// Its size in MQTT 5.0.
         bytes: usize,
@@ -36,19 +36,19 @@ pub enum Obstacle {
         max: u32,
     },
     /// The payload is too large.
-    #[error("the payload is larger than the listener's payload_bytes_max: send less")]
+    #[error("the payload is larger than the listener's payload_bytes_max: send a smaller one")]
     PayloadTooLarge,
-    /// The listener takes no such QoS.
-    #[error("the QoS is above the listener's qos_max, so the connection would end")]
+    /// The QoS exceeds the listener's maximum.
+    #[error("the QoS is above the listener's qos_max, so the connection would be closed")]
     QoS,
-    /// The listener retains nothing.
-    #[error("the listener takes no retained messages, so the connection would end")]
+    /// The listener does not accept retained messages.
+    #[error("the listener does not accept retained messages, so the connection would be closed")]
     Retain,
-    /// The topic is invalid behind the mount point.
-    #[error("the topic is too long or too deep behind the listener's mount point")]
+    /// The topic is invalid with the mount point prepended.
+    #[error("the topic is too long or has too many levels with the listener's mount point")]
     MountPoint,
     /// The `$delayed` topic is malformed.
-    #[error("write $delayed/SECONDS/TOPIC, with at most {seconds_max} seconds")]
+    #[error("use $delayed/SECONDS/TOPIC, with at most {seconds_max} seconds")]
     Delay {
         /// The longest delay.
         seconds_max: u32,
@@ -57,36 +57,36 @@ pub enum Obstacle {
     #[error(transparent)]
     Stream(#[from] AddressError),
     /// No further message can be delayed.
-    #[error("the delayed messages are at their limit")]
+    #[error("the delayed message limit is reached")]
     DelayedFull,
-    /// The client lacks the right.
+    /// The client is not authorised.
     #[error("publishing is {0}")]
     Denied(Explanation),
-    /// The client has the right, but it is for a command.
-    #[error("a topic below $CONTROL is for commands to the broker, and reaches no subscriber")]
+    /// The publish is authorised, but it is a `$CONTROL` command.
+    #[error("$CONTROL topics carry broker commands, which are not delivered to subscribers")]
     Command,
     /// An administrator may not publish there.
     #[error("$CONTROL, $SYS, $events, $share and $delayed are reserved: choose another topic")]
     Reserved,
 }
 
-/// What admission makes of a client's message.
+/// The result of an admission dry run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
-    /// The topic after the mount point, rewrites and `$delayed`, as far as the message came.
+    /// The topic after the mount point, rewrites and `$delayed`, up to the step that failed.
     pub topic: String,
-    /// The right to publish there.
+    /// The ACL decision for publishing to that topic.
     pub right: Explanation,
-    /// How long it is held.
+    /// The delay of a `$delayed` message.
     pub delay_seconds: Option<u32>,
-    /// Why it goes no further. If the client's source of identity decides, it goes on.
+    /// Why the message is rejected. A decision left to the identity provider counts as allowed.
     pub obstacle: Option<Obstacle>,
-    /// Whether durable sessions would not get it, whatever room each of them has.
+    /// Whether durable sessions would miss the message regardless of their own queue limits.
     pub is_state_full: bool,
 }
 
 impl Inspector<'_> {
-    /// What would happen to this PUBLISH of a client on a listener. It changes nothing.
+    /// Simulates the admission of a client's PUBLISH on a listener, without side effects.
     pub fn try_admission(
         &self,
         now: Millis,
@@ -126,11 +126,11 @@ impl Inspector<'_> {
         }
     }
 
-    /// The real topic or filter behind what a client of this listener writes, and the decision about it.
-    /// The topic of [`Action::Receive`] is a message's, so it is real already.
+    /// Resolves a client's topic or filter on this listener, and explains the ACL decision. For
+    /// [`Action::Receive`] the topic is already resolved.
     ///
     /// # Errors
-    /// A prefix is malformed, or the topic is invalid behind the mount point.
+    /// A prefix is malformed, or the topic is invalid with the mount point prepended.
     pub fn explain_access(
         &self,
         client: &Authorizer,
@@ -159,7 +159,7 @@ impl Inspector<'_> {
         }
     }
 
-    /// A start in a stream's past and a consumer group need the permission to replay too.
+    /// Reading a stream's history or joining a consumer group also needs the Replay permission.
     fn explain_filter(
         &self,
         client: &Authorizer,

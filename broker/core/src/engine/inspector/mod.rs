@@ -34,8 +34,7 @@ impl<'e> Inspector<'e> {
         Some(self.0.connections.get(id)?.client(&self.0.sessions)?.0)
     }
 
-    /// The user's messages in the step that starts at `from`, and the start of the next step.
-    /// A search starts at 0.
+    /// Returns one batch of the user's messages and the next cursor. The first cursor is 0.
     #[must_use]
     pub fn messages_of(&self, person: &PersonRequest, from: usize) -> (Found, Option<usize>) {
         let mut found = Found::new();
@@ -62,13 +61,13 @@ impl<'e> Inspector<'e> {
         (found, scan.cursor())
     }
 
-    /// The step of a reading of the timeline that starts at `from`. A reading starts at 0.
+    /// Returns the batch of timeline events at cursor `from`. The first cursor is 0.
     #[must_use]
     pub fn timeline(&self, from: u64) -> Portion {
         self.0.timeline.portion(from)
     }
 
-    /// The connections of these users. The empty name stands for clients without one.
+    /// The connections of these users. The empty name selects anonymous clients.
     pub fn connections_of<'a>(&self, users: &'a HashSet<String>) -> Vec<(&'a str, ConnectionId)> {
         let found = self.0.sessions.of_users(users).into_iter().filter_map(|session| {
             let user = users.get(session.identity.username.as_deref().unwrap_or_default())?;
@@ -77,13 +76,13 @@ impl<'e> Inspector<'e> {
         found.collect()
     }
 
-    /// Whether the gate looks at the messages of a topic.
+    /// Whether messages on this topic are validated.
     #[must_use]
     pub fn is_checked(&self, topic: &str) -> bool {
         self.0.gating.gate.as_ref().is_some_and(|gate| gate.checks(topic).is_some())
     }
 
-    /// Shows some delayed messages from `first` on, and returns the key of the next one.
+    /// Visits a batch of delayed messages starting at `first`, and returns the next key.
     pub fn show_delayed(
         &self,
         first: DelayedKey,

@@ -16,7 +16,7 @@ use crate::types::{Millis, QoS};
 use crate::way::{Fate, Probe, Reception};
 
 impl Inspector<'_> {
-    /// Shows Subscriptions of sessions in memory. The session store shows the durable ones.
+    /// Lists the subscriptions of in-memory sessions. The session store lists the durable ones.
     pub fn show_subscriptions(
         &self,
         from: usize,
@@ -33,8 +33,8 @@ impl Inspector<'_> {
         })
     }
 
-    /// Shows what sessions in memory and connected durable ones would do with a message. It changes
-    /// nothing. It makes no route, whose cost grows with the number of receivers.
+    /// Predicts delivery to in-memory and connected durable sessions, without side effects. It
+    /// builds no route, because that cost grows with the number of receivers.
     pub fn show_receivers(
         &self,
         now: Millis,
@@ -96,7 +96,7 @@ impl DryRun<'_> {
         (qos, fate)
     }
 
-    /// What stands between the message and this connection, however much room the session has.
+    /// Why this connection cannot receive the message, regardless of queue capacity.
     fn obstacle(&mut self, session: &Session, connection: &Connection, qos: QoS) -> Option<Fate> {
         let (client, topic) = (&session.authorizer, self.publish.topic);
         let config = &self.engine.config;
@@ -138,7 +138,7 @@ impl DryRun<'_> {
         }
     }
 
-    /// Why the session's queue would not take the message.
+    /// Why the session's queue would reject the message.
     fn refusal(&self, session: &Session) -> Option<Fate> {
         let (engine, bytes) = (self.engine, self.probe.message.bytes());
         if session.durable.is_some() {
@@ -153,7 +153,7 @@ impl DryRun<'_> {
 }
 
 impl Session {
-    /// False for the remains of a session that lives elsewhere now.
+    /// False for the stub of a session that was handed to another engine.
     pub(in crate::engine) fn is_served_here(&self) -> bool {
         self.given_away().is_none() && (self.durable.is_none() || self.connection.is_some())
     }

@@ -1,4 +1,4 @@
-//! Step three: PUBACK or PUBREC, when what it promises is true.
+//! PUBLISH step three: sends PUBACK or PUBREC, after the commit if one is required.
 //!
 //! Spec: MQTT 5.0 sections 3.4, 3.5 and 4.6.
 
@@ -13,7 +13,7 @@ use crate::session::SessionSlot;
 use crate::types::{ConnectionId, PacketId, QoS};
 
 impl Engine {
-    /// Acknowledges a message, now or when what was proposed for it is done.
+    /// Acknowledges a message, immediately or when its proposal completes.
     #[inline(always)]
     pub(super) fn acknowledge_publish(
         &mut self,
@@ -26,14 +26,14 @@ impl Engine {
         let Outcome { reason_code, proposal, is_awaited } = outcome;
         let slot = slot_of(id);
         let kind = kind_of(publish.qos);
-        // A PUBREC that refuses ends the exchange; 3.1.1 knows none, so it goes on there.
+        // A negative PUBREC ends the exchange. MQTT 3.1.1 has none, so there it continues.
         if kind == AckKind::PubRec
             && !(reason_code.is_error() && self.connections.version(slot).is_v5())
             && let Some(session) = self.sessions.get_mut(session)
         {
             session.inbound_qos2.insert(packet_id);
         }
-        // What nobody waits for is acknowledged now.
+        // If the commit is not awaited, acknowledge immediately.
         let proposal = proposal.filter(|_| is_awaited);
         if let Some(proposal) = proposal {
             self.proposals.insert(proposal, id);
@@ -41,7 +41,7 @@ impl Engine {
         self.outputs().answer(slot, PendingAck { kind, packet_id, reason_code, proposal });
     }
 
-    /// Answers a message that the gate has refused. MQTT 3 has no word for that.
+    /// Acknowledges a message that validation rejected. MQTT 3 cannot report the rejection.
     #[cold]
     pub(in crate::engine) fn acknowledge_refusal(
         &mut self,
@@ -83,8 +83,8 @@ fn refusal(PendingAck { kind, packet_id, reason_code, .. }: PendingAck) -> Packe
 }
 
 impl Outputs<'_> {
-    /// A QoS 2 message came again: its PUBREC may have been lost. The new one waits for those of the
-    /// messages before it. Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-3].
+    /// Resends PUBREC for a duplicate QoS 2 message, in order behind pending acknowledgements.
+    /// Spec: MQTT 5.0 section 4.6 [MQTT-4.6.0-3].
     pub(super) fn repeat_pubrec(&mut self, slot: ConnectionSlot, packet_id: PacketId) {
         let acks = self.connections.at(slot).and_then(|state| state.pending_acks.as_ref());
         if !acks.is_some_and(|acks| acks.holds_pubrec(packet_id)) {
@@ -93,7 +93,7 @@ impl Outputs<'_> {
         }
     }
 
-    /// Sends an acknowledgement, or puts it behind those that wait.
+    /// Sends an acknowledgement, or queues it behind pending ones.
     #[inline(always)]
     fn answer(&mut self, slot: ConnectionSlot, ack: PendingAck) {
         let Some(connection) = self.connections.at_mut(slot) else { return };
@@ -122,7 +122,7 @@ impl Outputs<'_> {
         self.send_refusal(slot, refusal(ack), &[reason_code]);
     }
 
-    /// Sends a refusal with a text of its own.
+    /// Sends a negative acknowledgement with a custom Reason String.
     #[cold]
     pub(in crate::engine) fn send_explained_ack(
         &mut self,

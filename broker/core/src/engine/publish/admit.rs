@@ -1,4 +1,4 @@
-//! Step one: whether a PUBLISH goes on, and as what.
+//! PUBLISH step one: resolves the topic, and checks limits and permissions.
 //!
 //! Spec: MQTT 5.0 sections 3.3, 4.3 and 4.9.
 
@@ -19,18 +19,18 @@ use crate::router::{Route, RouteChecks};
 use crate::session::{SessionSlot, Sessions};
 use crate::types::{Millis, PacketId, QoS};
 
-/// What becomes of a PUBLISH.
+/// The admission result for a PUBLISH.
 #[derive(Debug)]
 pub(in crate::engine) enum Verdict {
-    /// It takes this route, which is given back afterwards.
+    /// Deliver along this route, then return the route to the cache.
     Accept(Box<Route>),
-    /// The gate changes it, refuses it or adds to it.
+    /// Validation transformed or rejected the message, or produced additional ones.
     Decided(Box<Decision>),
-    /// It is held until its time has come.
+    /// Store it as a delayed message.
     Delay,
-    /// No subscriber gets it: it is refused, or it is a command. Its acknowledgement has this code.
+    /// Acknowledge with this code without routing: the message is rejected, or is a command.
     Answer(ReasonCode),
-    /// It came before, and its PUBREC may have been lost.
+    /// A QoS 2 duplicate, whose PUBREC may have been lost.
     Repeated(PacketId),
 }
 
@@ -49,7 +49,7 @@ impl<'a> Amendment<'a> {
 }
 
 impl Engine {
-    /// Decides whether the message goes on.
+    /// Decides whether to accept the message.
     #[inline(always)]
     pub(super) fn admit_publish(
         &mut self,
@@ -68,7 +68,7 @@ impl Engine {
         }
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
-            // Mosquitto's code is none of PUBACK's.
+            // Mosquitto uses a code that the specification does not define for PUBACK.
             return Ok(Verdict::Answer(match self.config.mqtt.profile {
                 Profile::Dunlin => ReasonCode::QuotaExceeded,
                 Profile::Mosquitto => ReasonCode::PacketTooLarge,
@@ -115,8 +115,8 @@ impl Engine {
         }
     }
 
-    /// Whether the client may publish to the route's topic. The answer for the last two topics is
-    /// remembered as long as their routes live, unless it is a source's. `None`: the source is asked.
+    /// Whether the client may publish to the route's topic. ACL results for the last two topics are
+    /// cached while their routes live. `None`: an identity provider query is pending.
     #[inline(always)]
     fn may_use_route(
         &mut self,
@@ -162,8 +162,8 @@ impl Engine {
 }
 
 impl Deliveries<'_> {
-    /// Takes the connection's aliases out if the packet names its topic by one of them alone. They go
-    /// back when the message is dealt with.
+    /// Takes the connection's alias table if the packet has only a topic alias. The caller restores
+    /// the table after handling the message.
     #[inline(always)]
     pub(super) fn resolve_alias(
         &mut self,
@@ -182,8 +182,8 @@ impl Deliveries<'_> {
         result.map(|()| None).map_err(Fault::from)
     }
 
-    /// Applies the Topic Alias, the mount point, rewrites and the longest Message Expiry Interval.
-    /// `None`: they change nothing, so the packet needs no copy. `own` holds a topic that is made for it.
+    /// Applies the topic alias, mount point, rewrites and expiry cap. `None` if nothing changes,
+    /// which avoids copying the packet. `own` stores a newly built topic.
     #[inline(always)]
     pub(super) fn amend<'a>(
         &mut self,
@@ -254,7 +254,7 @@ impl Sessions {
     }
 }
 
-/// When the Message Expiry Interval of a message that came now ends.
+/// The expiry time of a message received now.
 pub(in crate::engine) fn expiry(now: Millis, publish: &Publish<'_>) -> Millis {
     match publish.properties.message_expiry_seconds {
         Some(seconds) => now.plus_seconds(seconds),

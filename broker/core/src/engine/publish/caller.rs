@@ -1,5 +1,5 @@
-//! The PUBLISH of a [caller](crate::engine::callers). One with a key is admitted like any other, but
-//! the replicated state routes it.
+//! Handles PUBLISH from an [HTTP caller](crate::engine::callers). A message with an idempotency key
+//! is admitted as usual, but routed by the replicated state.
 
 use super::{CONTROL_PREFIX, Verdict};
 use crate::codec::ReasonCode;
@@ -14,8 +14,8 @@ use crate::state::IdempotencyKey;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
-    /// As [`Self::handle_publish`]. What would end an MQTT client's connection refuses only the
-    /// message, because it may be one line of a batch.
+    /// Like [`Self::handle_publish`], but an error rejects only the message instead of closing the
+    /// connection, because it may be one line of a batch.
     #[cold]
     #[inline(never)]
     pub(super) fn handle_callers_publish(

@@ -1,5 +1,4 @@
-//! Commands below `$CONTROL`: they go to the driver and to no subscriber. Their answers and kicks
-//! come back here.
+//! Passes `$CONTROL` commands to the driver, and handles their responses and disconnects.
 
 use broker_admin_api::TraceVerdict;
 use broker_policy::Action;
@@ -15,8 +14,8 @@ use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis, QoS};
 
 impl Engine {
-    /// Hands the message to the driver if it is a command that its client may give. Only messages
-    /// that may not be routed get here, so others pay nothing for it.
+    /// Passes an authorised command to the driver. Only unroutable messages reach this point, so it
+    /// adds no cost to ordinary publishes.
     #[cold]
     pub(super) fn take_command(
         &mut self,
@@ -52,8 +51,7 @@ impl Engine {
         is_command
     }
 
-    /// Publishes the answer to a command at QoS 0, to every subscriber that may receive it. With
-    /// `only`, no other connection gets it.
+    /// Publishes a command response at QoS 0 to all authorised subscribers, or just to `only`.
     pub fn answer_command(
         &mut self,
         now: Millis,
@@ -82,7 +80,7 @@ impl Engine {
         self.router.put_route(route);
     }
 
-    /// Ends a connection with 0x98 and drops its will. A [spared](Self::spare) one ends later.
+    /// Disconnects with 0x98 and drops the will. Deferred for a [spared](Self::spare) connection.
     pub fn kick(&mut self, now: Millis, connection: ConnectionId) {
         match &mut self.spared {
             Some((spared, is_kicked)) if *spared == connection => *is_kicked = true,
@@ -93,8 +91,8 @@ impl Engine {
         }
     }
 
-    /// Defers the kick of one connection, so that it gets the answer to the command that causes the
-    /// kick. The next call ends the delay.
+    /// Defers disconnecting one connection until the next call, so that it receives the response to
+    /// the command that disconnects it.
     pub fn spare(&mut self, now: Millis, connection: Option<ConnectionId>) {
         let spared = connection.map(|connection| (connection, false));
         if let Some((earlier, true)) = std::mem::replace(&mut self.spared, spared) {

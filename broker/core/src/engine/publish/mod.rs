@@ -1,5 +1,5 @@
-//! PUBLISH from clients, in three steps: [`admit`] decides whether it goes on and as what, [`route`]
-//! gives it to everybody who wants it, [`acknowledge`] answers.
+//! Handles inbound PUBLISH in three steps: [`admit`] checks the message, [`route`] delivers it to
+//! subscribers, and [`acknowledge`] responds to the publisher.
 
 mod acknowledge;
 mod admit;
@@ -19,16 +19,16 @@ use crate::connection::{Connection, ConnectionSlot, Connections, slot_of};
 use crate::engine::receive::Handled;
 use crate::types::{ConnectionId, Millis, QoS};
 
-/// Topics of commands to the broker. No message of a client is routed there.
+/// The topic prefix of broker commands. Client messages to it are never routed.
 pub(super) const CONTROL_PREFIX: &str = "$CONTROL";
 
-/// What the acknowledgement of a PUBLISH says, and when it may leave.
+/// The reason code for a PUBLISH, and the commit that its acknowledgement waits for.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Outcome {
     reason_code: ReasonCode,
-    /// What was proposed for it.
+    /// The message's Raft proposal, if any.
     proposal: Option<ProposalId>,
-    /// Whether the acknowledgement waits for that.
+    /// Whether the acknowledgement waits for the proposal.
     is_awaited: bool,
 }
 
@@ -87,7 +87,7 @@ impl Engine {
                 Outcome { reason_code, proposal: None, is_awaited: true }
             }
             Verdict::Repeated(packet_id) => {
-                let why = "it came before, and is not published again";
+                let why = "a duplicate, so it is not published again";
                 self.outputs().tap(move |tap| tap.taken(session, publish, TraceVerdict::None, why));
                 self.outputs().repeat_pubrec(slot, packet_id);
                 return Ok(());

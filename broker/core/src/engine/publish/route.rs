@@ -1,5 +1,5 @@
-//! Step two: a message to everybody who wants it. These are sessions here, workers and nodes
-//! elsewhere, one member of each group, and sessions that the replicated state keeps.
+//! PUBLISH step two: routes a message to local sessions, other workers and nodes, one member of
+//! each shared subscription, and durable sessions.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::state::{LiveAudience, LiveMessage, Loss};
 use crate::topic::matches;
 use crate::types::{ClientId, Millis, QoS};
 
-/// Who published a message.
+/// The publisher of a message.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) enum Publisher {
     /// A session of this engine.
@@ -27,13 +27,12 @@ pub(in crate::engine) enum Publisher {
     Gone(u64),
 }
 
-/// Whom a message is for.
+/// The subscribers to route a message to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::engine) enum Scope<'a> {
-    /// Everybody.
+    /// All subscribers.
     All,
-    /// Those who are not in the replicated state, which has given it to the others already, also to
-    /// members of these groups.
+    /// In-memory sessions only. The replicated state has served durable ones, and these groups.
     Live(&'a [Arc<str>]),
 }
 
@@ -61,8 +60,8 @@ impl Publisher {
 }
 
 impl Engine {
-    /// Messages from another engine: a batch that its [`take_forward`](Self::take_forward) gave.
-    /// They go to sessions of this engine only.
+    /// Delivers a batch from another engine's [`take_forward`](Self::take_forward) to local
+    /// sessions only.
     pub fn deliver(&mut self, now: Millis, batch: &[u8]) {
         let is_whole = visit_batch(batch, |forwarded| {
             self.counters.forwards_received += 1;
@@ -82,8 +81,8 @@ impl Engine {
         self.counters.dropped.forward_malformed += u64::from(!is_whole);
     }
 
-    /// Gives an admitted message to everybody who wants it, and has it retained if it asks for that.
-    /// `is_own_topic`: the client chose the topic, and a retained message depends on its right.
+    /// Routes an admitted message, and retains it if requested. `is_own_topic`: the client chose
+    /// the topic, so the retained message depends on the client's permission.
     #[inline(always)]
     pub(in crate::engine) fn route_publish(
         &mut self,
@@ -98,12 +97,12 @@ impl Engine {
         self.outputs().tap(move |tap| tap.accepted(now, session, publish, taken));
         let publisher = Publisher::Session(session);
         let is_fed = self.durable.is_fed(&mut route);
-        // A stream's promise outranks a topic's setting.
+        // A stream's durability guarantee overrides the topic's setting.
         let is_awaited =
             !route.is_acknowledged_at_once || (is_fed && self.durable.is_streamed(publish.topic));
         let unknown = self.durable.for_unknown_sessions(now, publish.qos);
         let is_known = unknown.is_none();
-        // An old copy of the state may lack a feed as well as a session.
+        // A stale replica may be missing a feed as well as a session.
         let is_fed = is_fed || (!is_known && is_awaited && self.durable.may_be_fed(publish.topic));
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.for_state = unknown.unwrap_or_else(|| ForState::of_shards(route.durable.shards));
@@ -130,7 +129,7 @@ impl Engine {
         Outcome { reason_code, proposal, is_awaited }
     }
 
-    /// Routes a message whose publisher's rights are checked, and who waits for nothing.
+    /// Routes an already authorised message that needs no acknowledgement.
     pub(in crate::engine) fn route(
         &mut self,
         now: Millis,
@@ -158,7 +157,7 @@ impl Engine {
         self.router.put_route(route);
     }
 
-    /// A message that the replicated state leaves to those who are not in it.
+    /// Routes a message from the replicated state to in-memory sessions.
     pub fn publish_live(&mut self, now: Millis, live: &LiveMessage) {
         let message = match live.message.load() {
             Ok(message) => message,
@@ -193,8 +192,8 @@ impl Engine {
         }
     }
 
-    /// Sends a message along its route. Returns whether anybody wants it. The message's `for_state` then
-    /// names the receivers that are left to the replicated state.
+    /// Sends a message along its route, and returns whether it has any recipients. Afterwards its
+    /// `for_state` lists those that the replicated state must serve.
     fn follow_route(
         &mut self,
         now: Millis,
@@ -264,7 +263,7 @@ impl Deliveries<'_> {
     }
 }
 
-/// The target made of those Subscriptions only that let a client hear itself. [MQTT-3.8.3-3]
+/// Rebuilds the target from the subscriptions without No Local. [MQTT-3.8.3-3]
 fn without_no_local(sessions: &Sessions, target: &Target, topic: &str) -> Option<Target> {
     let session = sessions.get(target.session)?;
     let subscribers: Vec<Subscriber> = session

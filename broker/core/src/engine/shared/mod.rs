@@ -1,12 +1,11 @@
-//! Which member of a group gets a message. Spec: MQTT 5.0 section 4.8.2.
+//! Selects the shared subscription member that receives a message. Spec: MQTT 5.0 section 4.8.2.
 //!
-//! All engines of the cluster count a group's members in one order. The engine that a message is
-//! published on chooses a position in it: one of its own sessions, or a destination and the
-//! position there. A connected member always comes before one that is not.
+//! All engines order a group's members identically. The publisher's engine selects a position: a
+//! local session, or a destination and a position there. Connected members take priority.
 //!
-//! Members that the replicated state serves get messages of QoS 1 and 2 from it. The strategy
-//! counts them before all others; if it comes to one of them, the message is proposed with the
-//! strategy's choice, which the state makes among its members of that moment.
+//! Durable members come first in that order, and receive QoS 1 and 2 through the replicated state.
+//! If one is selected, the proposal carries the selection rule, which is evaluated against the
+//! current members when the entry is applied.
 
 mod readiness;
 mod sticky;
@@ -23,33 +22,32 @@ use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Targe
 use crate::state::{DurableGroup, Pick};
 use crate::types::{Millis, QoS};
 
-/// Who gets a message.
+/// The selected recipient.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Choice<'a> {
     Here(&'a Target),
     There(Destination, u32),
-    /// A member that the replicated state serves; it chooses when it applies the message.
+    /// A durable member, selected by the replicated state when it applies the message.
     State(Pick),
 }
 
-/// A place among the members of a group.
+/// A position in a group's member order.
 #[derive(Debug, Clone, Copy)]
 enum Position {
-    /// Among those that the state serves.
+    /// Among the durable members.
     Kept(Pick),
-    /// Among the others.
+    /// Among the in-memory members.
     Other(u32),
 }
 
-/// What makes a choice among the members of one group.
+/// The inputs for selecting a member of one group.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Draw<'a> {
     group: &'a SharedRoute,
-    /// Its members that the replicated state serves, if it has such and the message is one that
-    /// the state keeps.
+    /// The group's durable members, if any, when the message would be stored durably.
     durable: Option<&'a DurableGroup>,
     qos: QoS,
-    /// What strategies by hash go by.
+    /// The input of hash-based strategies.
     hash: u64,
 }
 
@@ -60,12 +58,12 @@ impl<'a> Draw<'a> {
         Self { group, durable, qos, hash }
     }
 
-    /// Members that the state serves and whose clients are connected.
+    /// The number of connected durable members.
     fn kept(&self) -> u32 {
         self.durable.map_or(0, DurableGroup::connected)
     }
 
-    /// The members that get the message from engines, and are connected.
+    /// The class of connected members that engines deliver this message to directly.
     const fn present(&self) -> Presence {
         match self.qos {
             QoS::AtMostOnce => Presence::Connected,
@@ -75,7 +73,7 @@ impl<'a> Draw<'a> {
 }
 
 impl Engine {
-    /// A message for a member that the sender thinks is here. If none is any more, it is passed on.
+    /// Delivers a forwarded message to a local member, or forwards it again if none is left.
     pub(super) fn receive_shared(
         &mut self,
         now: Millis,
@@ -105,11 +103,11 @@ impl Engine {
         }
     }
 
-    /// Chooses among the members here, from `position` on, and among those elsewhere if none of
-    /// them can do anything with the message, or none is connected.
+    /// Selects a local member starting at `position`, or a remote one if no local member is
+    /// connected and able to accept the message.
     ///
-    /// One that has been passed on for its second reason is not any more, and one that was passed
-    /// on at all prefers a member here who keeps it: what others are known to have may be gone.
+    /// A message that was already re-forwarded prefers a local offline member that can queue it,
+    /// because remote membership may be stale. Forwarding stops at `HOPS_MAX`.
     fn choose_here<'a>(&mut self, draw: Draw<'a>, position: u32, hops: u8) -> Option<Choice<'a>> {
         let present = draw.present();
         let [connected, offline] = [present, Presence::Offline].map(|presence| {
@@ -144,7 +142,7 @@ impl Engine {
 }
 
 impl Sharing<'_> {
-    /// Gives a message to one member of each group of its route; `false` when there is none.
+    /// Delivers to one member of each group on the route. Returns `false` if there is none.
     pub(super) fn share(
         &mut self,
         now: Millis,
@@ -182,7 +180,7 @@ impl Sharing<'_> {
             }
         }
         if qos != QoS::AtMostOnce {
-            // Of whom nobody is connected, the state alone knows.
+            // Only the replicated state knows durable groups with no connected member.
             let is_known = |key: &str| route.groups.iter().any(|group| *group.key == *key);
             for known in &route.durable.groups {
                 if !scope.is_served(&known.key) && !is_known(&known.key) {
@@ -195,7 +193,7 @@ impl Sharing<'_> {
         is_wanted
     }
 
-    /// A message for one member of a group that the state has left to those outside it.
+    /// Delivers a group message that the replicated state has delegated to in-memory members.
     pub(super) fn share_left(
         &mut self,
         now: Millis,
@@ -213,7 +211,7 @@ impl Sharing<'_> {
             return known.is_some();
         };
         let draw = Draw::new(group, route, qos, route.hash);
-        // The state has asked its connected members already.
+        // The replicated state has already tried its connected members.
         let among = Draw { durable: None, ..draw };
         match (self.choose(among), draw.durable) {
             (Some(choice), _) => self.hand_to(now, outgoing, group, choice, 0),
@@ -223,8 +221,8 @@ impl Sharing<'_> {
         true
     }
 
-    /// Gives a kept message to a member of its group anew; `false` when there is none. Its publisher
-    /// is not known any more: the hash is the topic's.
+    /// Redispatches a stored message within its group; `false` if there is no member. It hashes the
+    /// topic, because the publisher is no longer known.
     pub(super) fn share_again(
         &mut self,
         now: Millis,
@@ -266,7 +264,7 @@ impl Sharing<'_> {
         }
     }
 
-    /// Chooses among all members, wherever they are.
+    /// Selects among all local and remote members.
     fn choose<'a>(&mut self, draw: Draw<'a>) -> Option<Choice<'a>> {
         let present = draw.present();
         let presence = match draw.kept() + draw.group.total(present) {
@@ -294,7 +292,7 @@ impl Sharing<'_> {
         let (readiness, target) = self.deliveries().ready(draw, offset, presence)?;
         let elsewhere = draw.group.elsewhere(presence);
         if readiness < self.config.wanted_readiness() && elsewhere > 0 && presence == present {
-            // Nobody here takes it: somebody elsewhere may.
+            // No local member can accept it, so try a remote one.
             let position = self.registry().turn(draw.group.group) % elsewhere;
             if let Some(MemberPlace::There(destination, position)) =
                 draw.group.locate_elsewhere(position, presence)
@@ -306,8 +304,7 @@ impl Sharing<'_> {
         Some(Choice::Here(target))
     }
 
-    /// The position that the strategy gives among the members of this kind and, before them, those
-    /// that the state serves.
+    /// Applies the strategy to the durable members followed by those with this `presence`.
     fn position(&mut self, draw: Draw<'_>, presence: Presence) -> Option<Position> {
         let (kept, others) = (draw.kept(), draw.group.total(presence));
         let total = kept + others;
@@ -343,7 +340,7 @@ impl Sharing<'_> {
         })
     }
 
-    /// How the state chooses where nobody is connected.
+    /// The selection rule for the replicated state when no member is connected.
     fn pick_away(&mut self, hash: u64) -> Pick {
         match self.config.mqtt.shared_subscription_strategy {
             Strategy::HashClient | Strategy::HashTopic => Pick::At((hash >> 32) as u32),
@@ -355,7 +352,7 @@ impl Sharing<'_> {
 }
 
 impl Registry<'_> {
-    /// The number of this choice among those of the group.
+    /// Advances the group's round-robin counter.
     fn turn(&mut self, group: GroupIndex) -> u32 {
         let Some(turn) = self.router.turn(group) else { return 0 };
         turn.next = turn.next.wrapping_add(1);
@@ -364,7 +361,7 @@ impl Registry<'_> {
 }
 
 impl Deliveries<'_> {
-    /// What the strategies by hash go by.
+    /// The input of hash-based strategies.
     fn hash_of(&self, publisher: Publisher, route: &Route) -> u64 {
         if self.config.mqtt.shared_subscription_strategy != Strategy::HashClient {
             return route.hash;

@@ -1,4 +1,4 @@
-//! What a member of a group can do with a message now.
+//! Ranks shared subscription members by how soon they can receive a message.
 
 use super::super::deliver::queue_limits;
 use super::super::{Engine, SharedSubscriptionStrategy as Strategy};
@@ -8,26 +8,26 @@ use crate::engine::parts::Deliveries;
 use crate::router::{Presence, Target};
 use crate::types::QoS;
 
-/// Members that are looked at for one that takes a message at once.
+/// Maximum members examined to find one that can receive immediately.
 const LOOKS_MAX: usize = 32;
 
-/// What a member can do with a message, worst first.
+/// A member's ability to receive a message, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Readiness {
-    /// Nothing: it would be dropped.
+    /// The message would be dropped.
     None,
-    /// Keep it until its client is there.
+    /// It would be queued until the client reconnects.
     Keeps,
-    /// Keep it until its client has room.
+    /// It would be queued until flow control allows it.
     Waits,
-    /// Take it at once.
+    /// It would be sent immediately.
     Takes,
 }
 
 impl Engine {}
 
 impl EngineConfig {
-    /// The readiness that the strategy wants: a place that is meant is waited for.
+    /// The readiness that the strategy requires. Sticky and hash strategies accept a busy member.
     pub(super) const fn wanted_readiness(&self) -> Readiness {
         match self.mqtt.shared_subscription_strategy {
             Strategy::RoundRobin | Strategy::Random | Strategy::LocalFirst => Readiness::Takes,
@@ -37,7 +37,7 @@ impl EngineConfig {
 }
 
 impl Deliveries<'_> {
-    /// The first member here from `offset` on that is as ready as is wanted, else the readiest.
+    /// The first local member from `offset` with the required readiness, or else the readiest.
     pub(super) fn ready<'a>(
         &self,
         draw: Draw<'a>,

@@ -1,4 +1,4 @@
-//! Messages of a group that stick to one member as long as its client is connected.
+//! The sticky strategy: a group's messages go to one member while it stays connected.
 
 use super::super::random::scale;
 use super::super::{Engine, SharedSubscriptionStrategy as Strategy};
@@ -9,7 +9,7 @@ use crate::router::{GroupIndex, MemberPlace, Presence, SharedRoute, Target, hash
 impl Engine {}
 
 impl Sharing<'_> {
-    /// Where messages of the group stick to; chosen now if they stick to nobody who is there.
+    /// Returns the group's sticky member, selecting a new one if it is gone.
     pub(super) fn stick(&mut self, draw: Draw<'_>, presence: Presence) -> Option<MemberPlace> {
         let group = draw.group;
         let known = self.router.turn(group.group).and_then(|turn| turn.place);
@@ -27,7 +27,7 @@ impl Sharing<'_> {
         if total == 0 {
             return None;
         }
-        // By the hash, so that engines that know the same members begin with the same one.
+        // Use a hash, so that engines with the same membership select the same member.
         let position = scale(hash_topic(&group.key), total);
         let place = match position.checked_sub(draw.kept()) {
             None => Some(MemberPlace::State),
@@ -39,7 +39,7 @@ impl Sharing<'_> {
         place
     }
 
-    /// The position here of the member that messages stick to.
+    /// The local position of the sticky member.
     pub(super) fn stuck_to(&mut self, group: &SharedRoute, presence: Presence) -> Option<u32> {
         if self.config.mqtt.shared_subscription_strategy != Strategy::Sticky {
             return None;

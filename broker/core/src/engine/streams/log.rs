@@ -1,4 +1,4 @@
-//! What readers propose, and what follows from the outcomes.
+//! Raft proposals of stream readers, and the handling of their outcomes.
 
 use std::borrow::Cow;
 
@@ -11,24 +11,24 @@ use crate::state::{
 };
 use crate::types::{ConnectionId, Millis};
 
-/// What a proposal for a queue counts beside its messages.
+/// The accounting overhead of a proposal that fills a queue.
 const FILL_BYTES: usize = 128;
 
-/// What waits for an operation on readers.
+/// The action to take when a reader operation completes.
 #[derive(Debug)]
 pub(in crate::engine) enum ReadingWait {
-    /// A SUBSCRIBE, for the filter at this place.
+    /// Continue a SUBSCRIBE, for the filter at this index.
     Subscribe(ConnectionId, usize),
-    /// A reader, with so many bytes for its queue.
+    /// Notify a reader that proposed this many bytes for its queue.
     Fill(Key, usize),
-    /// A member, for its Join or Supply.
+    /// Complete a group member's Join or Supply.
     Member { key: Key, id: MemberId, is_join: bool },
-    /// Nothing, but it is proposed until the state has it.
+    /// Retry the lease report until it is committed.
     Report(Box<Report>),
 }
 
 impl Reader {
-    /// False during the pause after a failure. Its end then wakes the reader.
+    /// False during the backoff after a failure. The reader is woken when it ends.
     pub(super) fn may_propose(&mut self, now: Millis) -> bool {
         if now < self.retry_at {
             self.due_at = self.retry_at;
@@ -58,7 +58,7 @@ impl Engine {
         let messages =
             turn.batch.iter().map(|(offset, it)| (*offset, MessageForm::of(it))).collect();
         let bytes = turn.batch_bytes + text.len() + FILL_BYTES;
-        // The client's acknowledgements make the room.
+        // Propose the client's acknowledgements first, to free queue space.
         self.proposals().flush_session(turn.key.slot);
         let fill = ReadingOperation::Fill { session, text, messages, to };
         self.propose_reading(fill, ReadingWait::Fill(turn.key, bytes));
@@ -66,7 +66,7 @@ impl Engine {
         of.is_filling = true;
     }
 
-    /// Stores a durable reader's position. If that is lost, the next one makes up for it.
+    /// Proposes a durable reader's position. If that is lost, the next save replaces it.
     pub(super) fn save_position(&mut self, slot: SessionSlot, reader: &ReaderState) {
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let (session, text) = (SessionRef { client_id: &client_id, attachment }, reader.tag.text());
@@ -75,7 +75,7 @@ impl Engine {
         self.durable.push_operation(&fill, Wait::Nothing, Reach::Committed);
     }
 
-    /// Ends a durable reader. It has the reach of an UNSUBSCRIBE, so that both share a batch.
+    /// Removes a durable reader, with the `Reach` of UNSUBSCRIBE so that both share a batch.
     pub(super) fn propose_close(&mut self, slot: SessionSlot, text: &str) {
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let session = SessionRef { client_id: &client_id, attachment };
@@ -126,13 +126,13 @@ impl Engine {
         if stored.offset > state.position.offset {
             (state.position, reader.saved) = (stored, (stored.offset, now));
         }
-        // The state's own notice may come later, and the reader must not run ahead of its client.
+        // The state's notification may be late, and the reader must not outrun its client.
         session.durable.as_mut()?.has_more = true;
         self.pump(now, key.slot);
         Some(())
     }
 
-    /// Wakes the readers whose time has come, and proposes lost reports again.
+    /// Wakes readers whose timers have expired, and retries lost reports.
     pub(in crate::engine) fn time_readers(&mut self, now: Millis) {
         self.readers.wake_due(now);
         while let Some((_, report)) = self.readers.lost.pop_front_if(|(at, _)| *at <= now) {

@@ -1,5 +1,5 @@
-//! The turn of a member of a group. The state deals the leases. The member's engine sends their
-//! messages, watches the time, and reports how each lease has ended.
+//! Runs a consumer group member. The replicated state assigns message leases; the engine sends the
+//! messages, enforces the timeout and reports each lease's outcome.
 
 use std::collections::VecDeque;
 
@@ -13,13 +13,13 @@ use crate::state::{
 use crate::topic::matches;
 use crate::types::{Millis, PacketId};
 
-/// The most leases of a member. A lower Receive Maximum lowers it.
+/// Maximum leases per member, further capped by its Receive Maximum.
 const WINDOW_MAX: u16 = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Unsent,
-    /// It is on its way through the durable queue, and expires then.
+    /// The message is in the durable queue, and expires at this time.
     Queued(Millis),
     Sent(PacketId),
     Ended(LeaseEnd),
@@ -30,7 +30,7 @@ struct Lease {
     number: u64,
     job: Job,
     step: Step,
-    /// When it came, and later when it was sent.
+    /// When the lease was received or, later, when its message was sent.
     since: Millis,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Member {
     pub(super) is_proposing: bool,
     last_lease: u64,
     leases: VecDeque<Lease>,
-    /// When the oldest lease last ended. A client works in order, so the next one's time starts then.
+    /// When the oldest lease last ended. Clients work in order, so the next timeout starts then.
     progress_at: Millis,
 }
 
@@ -67,7 +67,7 @@ impl Member {
         lease.map(|lease| lease.step = Step::Ended(end)).is_some()
     }
 
-    /// The durable queue sends this message; `None` if no lease waits for it.
+    /// Records that the durable queue sends this message; `None` if it has no pending lease.
     pub(super) fn leaves_queue(
         &mut self,
         id: u64,
@@ -82,13 +82,13 @@ impl Member {
         Some(())
     }
 
-    /// The durable queue may not have got its messages.
+    /// Requeues leased messages that may not have reached the durable queue.
     pub(super) fn queue_again(&mut self) {
         let queued = self.leases.iter_mut().filter(|lease| matches!(lease.step, Step::Queued(_)));
         queued.for_each(|lease| lease.step = Step::Unsent);
     }
 
-    /// Ends the leases whose time is up. False if the oldest could not even be sent in that time.
+    /// Expires overdue leases. Returns false if the oldest timed out before it was sent.
     fn check_time(&mut self, now: Millis, timeout: u64) -> bool {
         for lease in &mut self.leases {
             if matches!(lease.step, Step::Queued(expires_at) if expires_at <= now) {
@@ -149,7 +149,7 @@ impl Engine {
         let Some(standing) = standing else { return Next::Gone };
         let mut next = Next::Change;
         if member.is_in {
-            // Its broker was taken for dead, and others have its messages. It joins anew.
+            // This broker was declared dead and its leases were reassigned, so rejoin.
             let Some(leases) = standing.leases else { return Next::Turn };
             for (number, job) in leases {
                 member.leases.push_back(Lease { number, job, step: Step::Unsent, since: now });
@@ -180,7 +180,7 @@ impl Engine {
         let mut last: Option<(u64, Page)> = None;
         for lease in to.leases.iter_mut().filter(|lease| lease.step == Step::Unsent) {
             let Job { offset, failures, .. } = lease.job;
-            // Most leases are neighbours, and a read near the stream's end makes a copy.
+            // Reuse the page: most leases are adjacent, and reading near the tail copies data.
             let near = last.take().filter(|(from, page)| {
                 (*from..page.end().min(from + u64::from(WINDOW_MAX))).contains(&offset)
             });
@@ -240,7 +240,7 @@ impl Engine {
         );
     }
 
-    /// Finds the next messages of the member's filter, whoever may have them.
+    /// Finds the next messages that match the member's filter, regardless of permissions.
     fn scan(
         &mut self,
         turn: &mut Turn<'_>,

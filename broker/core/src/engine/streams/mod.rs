@@ -1,13 +1,13 @@
-//! Subscriptions to streams. A *reader* always reads the stream, also at its end, and never the router.
-//! So it has no gap and no repeat.
+//! Stream subscriptions. A *reader* always reads from the stream, never from the router, even when
+//! it has caught up. It therefore sees no gaps or duplicates.
 //!
-//! | module | job |
+//! | module | purpose |
 //! |---|---|
-//! | `subscribe`, `start` | answer SUBSCRIBE, and find where a reader begins |
-//! | `session` | moves and ends readers with their sessions |
-//! | `table`, `tail` | know who waits for what |
-//! | `replay`, `member` | are the turn of a single reader, and that of a member of a group |
-//! | `send`, `log` | give a message to the client, or to its durable queue |
+//! | `subscribe`, `start` | handle SUBSCRIBE, and resolve the start position |
+//! | `session` | moves and removes readers with their sessions |
+//! | `scheduler`, `tail` | track and wake waiting readers |
+//! | `replay`, `group_member` | run an individual reader, or a consumer group member |
+//! | `send`, `proposals` | deliver a message to the client, or to its durable queue |
 
 mod log;
 mod member;
@@ -38,24 +38,24 @@ use crate::state::streams::{Item, Read, StreamStore};
 use crate::state::{ReplicatedState, Selection};
 use crate::types::{Millis, QoS};
 
-/// The work of all readers in one pass: about a millisecond. A look at a small message counts 1.
+/// The budget of all readers per iteration, about 1 ms. Examining a small message costs 1.
 const PASS_WORK: usize = 4_096;
 
-/// The work of one reader before the next has its turn.
+/// The work budget of one reader's time slice.
 const TURN_WORK: usize = 1_024;
 
-/// What it costs to wake a reader, or to begin its turn.
+/// The cost of waking or scheduling a reader.
 const READER_WORK: usize = 4;
 
-/// The pause after the log has not taken something, in milliseconds.
+/// The backoff after a failed proposal, in milliseconds.
 const RETRY_MILLIS: u64 = 200;
 
-/// What a reader waits for after its turn. Waking it for another reason does no harm.
+/// The condition that a reader waits for after running. Spurious wake-ups are harmless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Next {
-    /// Its next turn.
+    /// Its next time slice.
     Turn,
-    /// Room at its client, or the answer of the client's source of identity.
+    /// Client capacity, or a decision from the client's identity provider.
     Room,
     /// A new message that matches.
     Message,
@@ -63,25 +63,25 @@ enum Next {
     Change,
     /// The outcome of its proposal, or its timer.
     Outcome,
-    /// Room among the proposals of all readers.
+    /// Capacity in the proposal budget that all readers share.
     Log,
-    /// Nothing: it has lost this right.
+    /// Stop: this action is no longer authorised.
     Denied(Action),
-    /// Nothing: its stream or group is deleted.
+    /// Stop: the stream or group was deleted.
     Gone,
-    /// Nothing: its client holds up a group.
+    /// Stop: the client is stalling its group.
     Stuck,
 }
 
-/// One reader's turn.
+/// The context of one reader's time slice.
 struct Turn<'a> {
     now: Millis,
     store: &'a ReplicatedState,
     key: Key,
     connection: ConnectionSlot,
-    /// Whether its messages go by way of a durable queue.
+    /// Whether messages are delivered through a durable queue.
     is_queued: bool,
-    /// Those messages with their offsets, and their bytes.
+    /// The messages for that queue with their offsets, and their total size.
     batch: Vec<(u64, Message)>,
     batch_bytes: usize,
     work: usize,
@@ -89,7 +89,7 @@ struct Turn<'a> {
     id_text: String,
 }
 
-/// Reads a stream, unless another one has taken its name.
+/// Reads a stream, unless it was recreated under the same name.
 fn read(streams: &StreamStore, of: &Selection, offset: u64, now: Millis) -> Read {
     let read = streams.read(&of.stream, offset, now);
     let incarnation = match &read {
@@ -113,11 +113,11 @@ impl Engine {
         }
     }
 
-    /// Gives the readers of streams one short share of work. Serve the sockets before the next call.
+    /// Runs stream readers for one work budget. Service the sockets before the next call.
     pub fn read_streams(&mut self, now: Millis) {
         let Some(store) = self.durable.store().map(Arc::clone) else { return };
         let mut work = self.readers.stir(store.streams(), now, PASS_WORK / 2).min(PASS_WORK / 2);
-        // Those that catch up are sure of this much.
+        // Reserve this much for readers that are catching up.
         let urgent_from = work + TURN_WORK;
         while work < PASS_WORK
             && let Some(key) = self.readers.next_ready(work >= urgent_from)
@@ -126,7 +126,7 @@ impl Engine {
         }
     }
 
-    /// A source's answer may end with this millisecond, so the session's readers can't wait in line.
+    /// Runs the session's readers now, as a provider's decision may expire this millisecond.
     pub(super) fn read_at_once(&mut self, now: Millis, slot: SessionSlot) {
         for key in self.readers.keys(slot) {
             let Some(store) = self.durable.store().map(Arc::clone) else { return };
@@ -134,7 +134,7 @@ impl Engine {
         }
     }
 
-    /// Returns the work done.
+    /// Runs one reader, and returns the work done.
     fn give_turn(&mut self, now: Millis, store: &ReplicatedState, key: Key) -> Option<usize> {
         let session = self.sessions.get(key.slot)?;
         let mut reader = self.readers.begin_turn(key)?;

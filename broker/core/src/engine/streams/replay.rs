@@ -1,4 +1,4 @@
-//! The turn of a reader that is in no group.
+//! Runs a stream reader that is not in a consumer group.
 
 use broker_policy::Action;
 
@@ -9,10 +9,10 @@ use crate::state::streams::{Item, Read};
 use crate::state::{Position, ReaderState};
 use crate::topic::matches;
 
-/// The least time between two moves of a durable position that no queue carries, in milliseconds.
+/// Minimum interval between saves of a durable position that no queue fill updates.
 const SAVE_MILLIS: u64 = 1_000;
 
-/// The same while no message matches. An old position would look overtaken after a broker's death.
+/// The interval while no message matches. A stale position would look like loss after a crash.
 const IDLE_SAVE_MILLIS: u64 = 300_000;
 
 impl Engine {
@@ -23,7 +23,7 @@ impl Engine {
         let mut unconfirmed = reader.state.position;
         let next = self.read_on(turn, reader, &mut unconfirmed);
         if !turn.batch.is_empty() {
-            // Only the state moves it behind these messages.
+            // Only the replicated state may advance the position past these messages.
             let to = std::mem::replace(&mut reader.state.position, unconfirmed);
             self.propose_fill(turn, reader, Some(to));
             return Next::Outcome;

@@ -1,4 +1,4 @@
-//! One message of a stream on its way to one client, by today's rights.
+//! Sends one stream message to one client, subject to the current ACLs.
 
 use std::fmt::Write as _;
 
@@ -21,26 +21,26 @@ use crate::state::ReaderState;
 use crate::state::streams::{ID_PROPERTY as ID, Item};
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
-/// The User Property with the number of messages that retention has removed before this one could be read.
+/// The User Property that counts the preceding messages lost to retention.
 const MISSED: &str = "stream-missed";
 
-/// That which counts the deliveries of a group's message, from the second on.
+/// The User Property that counts a group message's delivery attempts, set on redeliveries.
 const TRY: &str = "stream-try";
 
-/// A reader fills a connection's output up to here, and leaves the rest to live messages.
+/// A reader's share of the output buffer. The remainder is reserved for live messages.
 const OUTPUT_BYTES: usize = 128 * 1024;
 
-/// What one proposal puts into a durable queue. It is at most a quarter of the queue.
+/// Maximum messages per proposal for a durable queue, capped at a quarter of the queue.
 const BATCH_MESSAGES: usize = 256;
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// What became of a message.
+/// The result of sending a stream message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sending {
     Sent(Option<PacketId>),
-    /// It is in the turn's batch.
+    /// It was added to the batch for the durable queue.
     Queued,
-    /// The client may not have it, or it is too large.
+    /// The client is not authorised, or the message is too large.
     Refused,
     Waits(Next),
 }
@@ -66,7 +66,7 @@ impl Engine {
         };
         let is_allowed = if may_have(&session.authorizer, publish.topic, item.id <= reader.past_id)
         {
-            // A durable queue asks the source when it sends.
+            // A durable queue queries the identity provider at send time.
             let mut deliveries = self.deliveries();
             let ask = || deliveries.source_lets_receive(turn.now, turn.connection, publish.topic);
             turn.is_queued.then_some(true).or_else(ask)
@@ -93,7 +93,7 @@ impl Engine {
                     (missed > 0).then(|| (MISSED, missed.to_string())),
                     (failures > 0).then(|| (TRY, (failures + 1).to_string())),
                 ];
-                // A consumer may have published what it read, with these properties.
+                // A consumer may have republished a message together with these properties.
                 let theirs = theirs.iter().filter(|(name, _)| ![ID, MISSED, TRY].contains(name));
                 let counts = counts.iter().flatten().map(|(name, count)| (*name, count.as_str()));
                 pairs = theirs.chain(only_id).chain(counts).collect();
@@ -112,13 +112,13 @@ impl Engine {
         sending
     }
 
-    /// What a message of so many bytes has to wait for.
+    /// The condition, if any, that a message of this size must wait for.
     fn obstacle(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<Next> {
         let (slot, config) = (turn.key.slot, &self.config);
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
             let bytes_max = BATCH_BYTES.min(size(config.sessions.queued_bytes_max) / 4);
-            // Very many readers must not use up the disk, or the room of all queues.
+            // Many readers together must not exhaust the disk or the total queue capacity.
             let is_tight = turn.store.is_disk_low()
                 || turn.store.queued_bytes() > config.sessions.durable_bytes_max / 2;
             let is_full = is_tight
@@ -151,7 +151,7 @@ impl Engine {
         let Publish { qos, retain, .. } = *out.publish;
         out.share = reader.tag.wraps().then(|| reader.tag.to_share());
         let packet_id = self.sessions.get_mut(slot).filter(|_| qos != QoS::AtMostOnce).map(|it| {
-            // What a member leaves unacknowledged is its group's again.
+            // A member's unacknowledged messages return to its group.
             let is_kept = it.is_persistent() && reader.selection.group.is_none();
             let delivery = is_kept.then(|| out.delivery(qos, retain, ids)).flatten();
             it.in_flight.push(qos, delivery, Since::at(turn.now))
@@ -179,8 +179,8 @@ impl Turn<'_> {
 }
 
 impl Proposals<'_> {
-    /// Whether a message that the reader `text` has put into a durable queue is sent now. `None`: it is
-    /// not this session's any more, because the reader or the lease has ended.
+    /// Whether to send a durable queue's message from the reader `text` now. `None`: the reader or
+    /// lease has ended, so the message no longer belongs to this session.
     pub(in crate::engine) fn reader_takes(
         &mut self,
         (slot, text): (SessionSlot, &str),
@@ -210,8 +210,8 @@ impl Proposals<'_> {
 }
 
 impl Outputs<'_> {
-    /// Sends a reader's message under the topic that it has asked for; `None` for other messages.
-    /// Rights and hooks have seen the real topic by now.
+    /// Sends a stream message under the topic that its reader requested; `None` for other messages.
+    /// ACLs and hooks have already checked the real topic.
     #[inline(never)]
     pub(in crate::engine) fn send_tagged(
         &mut self,

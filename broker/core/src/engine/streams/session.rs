@@ -1,4 +1,4 @@
-//! Readers come, move and end with their sessions. Their clients and the log are told of trouble.
+//! Restores, moves and removes stream readers with their sessions, and reports their errors.
 
 use std::sync::Arc;
 
@@ -13,17 +13,17 @@ use crate::session::{SessionSlot, Subscription, SubscriptionState};
 use crate::state::ReaderState;
 use crate::types::Millis;
 
-/// Begins a reader that travels among a session's Subscriptions. Earlier versions read that format too,
-/// so it can't gain a field.
+/// Marks a reader encoded as a subscription for a handover. Earlier versions read that format too,
+/// so it cannot gain a field.
 const PACKED: char = '\0';
 
-const GONE: &str = "the stream or the group that this client reads was deleted";
+const GONE: &str = "the subscribed stream or consumer group was deleted";
 
-const STUCK: &str = "this member of a group took no message for a whole timeout: acknowledge \
-    each message";
+const STUCK: &str = "this consumer group member accepted no message within the timeout: \
+    acknowledge each message";
 
 impl Engine {
-    /// Gives a session that has come here its readers, and takes them out of its `subscriptions`.
+    /// Extracts a received session's readers from `subscriptions` and restores them.
     pub(in crate::engine) fn restore_readers(
         &mut self,
         slot: SessionSlot,
@@ -40,7 +40,7 @@ impl Engine {
         states.into_iter().for_each(|state| self.add_reader(slot, Reader::new(state, true)));
     }
 
-    /// Takes out the readers of a session in memory that has no connection, for its next engine.
+    /// Removes and encodes an offline in-memory session's readers for a handover.
     pub(in crate::engine) fn pack_readers(&mut self, slot: SessionSlot) -> Vec<SubscriptionState> {
         let pack = |state: &ReaderState| {
             let filter = format!("{PACKED}{}", serde_json::to_string(state).ok()?).into();
@@ -51,7 +51,7 @@ impl Engine {
         packed
     }
 
-    /// The session leaves this engine.
+    /// Drops the readers of a session that leaves this engine.
     pub(in crate::engine) fn drop_readers(&mut self, slot: SessionSlot) {
         for key in self.readers.keys(slot) {
             self.take_reader(key);
@@ -69,7 +69,7 @@ impl Engine {
         Some(reader.state)
     }
 
-    /// The session's connection ends: members leave their groups, and durable positions are stored.
+    /// On disconnect, leaves consumer groups and saves durable positions.
     pub(in crate::engine) fn pause_readers(&mut self, now: Millis, slot: SessionSlot) {
         let is_durable = self.sessions.get(slot).is_some_and(|session| session.durable.is_some());
         let mut has_moved = false;
@@ -97,7 +97,7 @@ impl Engine {
         Some(())
     }
 
-    /// Takes a reader out of this engine, but not out of the state.
+    /// Removes a reader from this engine, but not from the replicated state.
     pub(super) fn retire_reader(&mut self, now: Millis, key: Key) -> Option<ReaderState> {
         self.leave_group(now, key);
         self.take_reader(key)
@@ -117,7 +117,7 @@ impl Engine {
         true
     }
 
-    /// Deals with the filters of an UNSUBSCRIBE that name readers.
+    /// Handles the stream filters of an UNSUBSCRIBE.
     pub(in crate::engine) fn unsubscribe_readers(
         &mut self,
         now: Millis,
@@ -143,7 +143,7 @@ impl Engine {
         served
     }
 
-    /// The answer about a stream that the session doesn't read. `None`: the filter is an ordinary one.
+    /// The UNSUBACK code for a stream that the session does not read; `None` for other filters.
     fn unsubscribe_absent_reader(&self, slot: SessionSlot, text: &str) -> Option<ReasonCode> {
         let inner = super::inner_filter(text, true)
             .and_then(|_| super::inner_filter(text, self.has_streams()))?;
@@ -161,7 +161,7 @@ impl Engine {
         self.durable.store().is_some_and(|store| !store.streams().is_empty())
     }
 
-    /// Ends a reader or its connection, if its turn has asked for that.
+    /// Removes a reader or closes its connection, if `next` requires it.
     pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: Next) -> Option<()> {
         if !matches!(next, Next::Denied(_) | Next::Gone | Next::Stuck) {
             return None;

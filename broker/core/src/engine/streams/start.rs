@@ -1,4 +1,4 @@
-//! From the text of a filter to a reader with a position, or to the reason why there is none.
+//! Validates a stream filter, and resolves the reader's start position.
 
 use broker_config::stream_address::{AddressError, OFFSET_PROPERTY, Start, StreamAddress};
 use broker_policy::Action;
@@ -16,24 +16,24 @@ use crate::types::{Millis, QoS};
 /// The longest Topic Filter of a reader. Each message in a durable queue is stored with it.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-const NO_REPLAY: &str = "the past of a stream and its groups need the right Replay on this topic \
-    filter: ask for it, or read alone from @new";
+const NO_REPLAY: &str = "stream replay and consumer groups require the Replay permission on this \
+    topic filter: request it, or read from @new without a group";
 
-/// A reason code, and what to change.
+/// A reason code and its Reason String.
 pub(super) type Refusal = (ReasonCode, String);
 
-/// A reader that a session may have.
+/// A validated and authorised reader, ready to start.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) state: ReaderState,
-    /// Whether the session has it already, so that its position stays.
+    /// Whether the session already has this reader, which then keeps its position.
     pub(super) goes_on: bool,
-    /// Whether it continues an earlier reading, so that removed messages are a loss.
+    /// Whether it resumes earlier reading, so that removed messages count as missed.
     pub(super) has_begun: bool,
 }
 
-/// The filter inside the address of a stream, or all of a malformed address. `None` for an ordinary
-/// filter. Without streams, `$stream/` begins ordinary topics unless a start follows.
+/// The topic filter within a stream address, or the whole text if malformed. `None` for an ordinary
+/// filter. If no streams exist, `$stream/` is ordinary unless a start position follows.
 pub(in crate::engine) fn inner_filter(text: &str, has_streams: bool) -> Option<&str> {
     let address = StreamAddress::parse(text)?;
     (has_streams || StreamAddress::has_start(text)).then(|| address.map_or(text, |it| it.filter))
@@ -59,15 +59,15 @@ fn parse<'a>(
     Ok((address, start.reached_at(now.0)?))
 }
 
-/// Whether a reader goes on behind a message that the stream has no more. A time only limits the past,
-/// but an identifier says that the reader wants all that followed.
+/// Whether the reader resumes after a message that retention has removed. A start time is only a
+/// lower bound, but a message ID requests every later message.
 fn resumes_too_late(address: &StreamAddress<'_>, stats: &StreamStats) -> bool {
     let is_time = address.prefix.rsplit('/').next().is_some_and(|level| level.contains('-'));
     let oldest = stats.oldest_id.unwrap_or(stats.bounds.last_id + 1);
     matches!(address.start, Some(Start::From(id)) if !is_time && (2..oldest).contains(&id))
 }
 
-/// Whether the filter begins with a start that lacks its `@`, and with none of the stream's topics.
+/// Whether the filter begins with a start position missing its `@`, and not with a stream topic.
 fn lacks_at_sign(streams: &StreamStore, address: &StreamAddress<'_>, filter: &str) -> bool {
     let first = filter.split('/').next().unwrap_or_default();
     let begins_so =
@@ -82,7 +82,7 @@ fn position_at(streams: &StreamStore, name: &str, least_id: Option<u64>, end: u6
 }
 
 impl Engine {
-    /// `inner` is the filter inside `text`, as the hooks have left it.
+    /// `inner` is the topic filter within `text`, after the hooks have run.
     pub(super) fn plan_reader(
         &mut self,
         now: Millis,
@@ -93,7 +93,7 @@ impl Engine {
     ) -> Result<Plan, Refusal> {
         let (address, start) = parse(now, packet, text).map_err(invalid)?;
         if text.len() > TEXT_BYTES_MAX {
-            return Err(invalid(format!("a stream's filter has at most {TEXT_BYTES_MAX} bytes")));
+            return Err(invalid(format!("a stream filter is limited to {TEXT_BYTES_MAX} bytes")));
         } else if is_shared(inner.filter) {
             return Err(invalid("put the group first, as in $share/GROUP/$stream/NAME/#"));
         }
@@ -127,7 +127,7 @@ impl Engine {
         }
         let mut past_id = stats.bounds.last_id;
         if is_member {
-            // A message of QoS 2 could go to no other member. [MQTT-4.8.2-5]
+            // A QoS 2 message could not be redelivered to another member. [MQTT-4.8.2-5]
             (options.qos, past_id) = (options.qos.min(QoS::AtLeastOnce), u64::MAX);
         }
         let (group, incarnation) = (address.group.map(Into::into), stats.bounds.incarnation);

@@ -1,9 +1,9 @@
-//! A SUBSCRIBE that names streams. It stays at the front of its connection's input, and is handled
-//! again after each wait for the log:
+//! Handles a SUBSCRIBE with stream filters. The packet stays in the input buffer, and is retried
+//! after each wait for Raft:
 //!
-//! 1. This node catches up. Otherwise `@new` could lie in the past, and a new stream be unknown.
-//! 2. Hooks, sources and rights judge the inner filters. Groups and durable readers are stored.
-//! 3. The readers begin, and SUBACK leaves.
+//! 1. This node catches up. Otherwise `@new` could be in the past, or a new stream unknown.
+//! 2. Hooks, identity providers and ACLs check the filters. Groups and durable readers are stored.
+//! 3. The readers start, and SUBACK is sent.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -26,20 +26,20 @@ use crate::session::SessionSlot;
 use crate::state::{GROUP_LIMITS, ReadingOperation, SessionRef};
 use crate::types::{ConnectionId, Millis};
 
-/// The readers of one session.
+/// Maximum readers per session.
 const READERS_MAX: usize = 64;
 
-/// The reason codes of a packet's filters that name streams, by their places.
+/// The reason codes of a packet's stream filters, by index.
 pub(in crate::engine) type Served = BTreeMap<usize, ReasonCode>;
 
-/// How far such a SUBSCRIBE has come.
+/// The progress of a SUBSCRIBE with stream filters.
 #[derive(Debug, Default)]
 pub(super) struct Opening {
-    /// Operations without an outcome.
+    /// The number of outstanding operations.
     waits: usize,
     /// Whether the cluster had streams after step 1.
     has_streams: Option<bool>,
-    /// What step 2 has made of each filter.
+    /// The result of step 2 for each filter.
     plans: Option<BTreeMap<usize, Result<Plan, Refusal>>>,
 }
 
@@ -55,7 +55,7 @@ impl Readers {
 }
 
 impl Engine {
-    /// Step 1. Gives the packet's filters without their prefixes, if it may name a stream.
+    /// Step 1. Returns the packet's filters without their prefixes, if any may refer to a stream.
     pub(in crate::engine) fn inner_filters<'a>(
         &mut self,
         id: ConnectionId,
@@ -79,7 +79,7 @@ impl Engine {
         Ok(Some(inner.collect()))
     }
 
-    /// `None` for an ordinary filter. One that the session has from a time without streams stays so.
+    /// `None` for an ordinary filter, including one subscribed to before any stream existed.
     fn inner_of<'a>(&self, id: ConnectionId, slot: SessionSlot, text: &'a str) -> Option<&'a str> {
         let inner = inner_filter(text, self.readers.opening.get(&id)?.has_streams?)?;
         let own = self.config.own_filter(self.listeners().options_of_session(slot), text);
@@ -105,14 +105,15 @@ impl Engine {
             let mut room = READERS_MAX.min(count_max).saturating_sub(self.readers.of(slot).count());
             let mut plans = BTreeMap::new();
             for (place, (whole, ruled)) in filters.take(count_max) {
-                // What a hook has refused goes the ordinary way.
+                // A filter that a hook rejected is handled like an ordinary one.
                 let (Some(_), Ok(ruled)) = (self.inner_of(id, slot, whole.filter), ruled) else {
                     continue;
                 };
                 let plan =
                     self.plan_reader(now, slot, sent, whole.filter, &ruled).and_then(|plan| {
-                        let why =
-                            || format!("a session has at most {READERS_MAX} readers of streams");
+                        let why = || {
+                            format!("the limit is {READERS_MAX} stream subscriptions per session")
+                        };
                         let left = room.checked_sub(usize::from(!plan.goes_on));
                         room = left.ok_or_else(|| (ReasonCode::QuotaExceeded, why()))?;
                         Ok(plan)
@@ -196,7 +197,7 @@ impl Engine {
             Some((_, reader)) if goes_on => {
                 (reader.state.options, reader.state.id) = (state.options, state.id);
             }
-            // It has ended while the packet waited.
+            // The reader ended while the packet was blocked.
             None if goes_on => return ReasonCode::UnspecifiedError,
             earlier => {
                 if let Some((key, _)) = earlier {

@@ -1,4 +1,4 @@
-//! The readers of an engine, and what each waits for. Sessions and connections hold nothing of them.
+//! Stores and schedules an engine's stream readers. Sessions and connections hold no reader state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -15,10 +15,10 @@ use crate::state::streams::StreamStore;
 use crate::state::{LeaseEnd, ReaderState, Report};
 use crate::types::{ConnectionId, Millis, PacketId};
 
-/// Bytes on their way into durable queues. Further readers wait, and leave the log to publishers.
+/// Maximum uncommitted bytes for durable queues, which leaves Raft capacity for publishers.
 const FILLING_BYTES_MAX: usize = 512 * 1024;
 
-/// Names a reader. The number is never used again.
+/// Identifies a reader. Numbers are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::engine) struct Key {
     pub(super) slot: SessionSlot,
@@ -33,15 +33,15 @@ const fn keys_of(slot: SessionSlot) -> RangeInclusive<Key> {
 pub(super) struct Reader {
     pub(super) state: ReaderState,
     pub(super) member: Option<Box<Member>>,
-    /// False until its first read. What retention has removed before that is no loss.
+    /// False until the first read. Messages removed before then do not count as missed.
     pub(super) has_begun: bool,
-    /// Whether messages are on their way into its durable queue.
+    /// Whether a proposal for its durable queue is outstanding.
     pub(super) is_filling: bool,
     /// It proposes nothing before this time.
     pub(super) retry_at: Millis,
     /// The offset that was last proposed for a durable session, and when.
     pub(super) saved: (u64, Millis),
-    /// When it wants a turn at the latest. Each turn sets it anew.
+    /// The deadline for its next run. Each run resets it.
     pub(super) due_at: Millis,
     timer_at: Millis,
     waits_for: Next,
@@ -71,21 +71,21 @@ impl Reader {
 pub(in crate::engine) struct Readers {
     all: BTreeMap<Key, Box<Reader>>,
     last_number: u64,
-    /// Who waits for a turn: those that catch up, and those whose message or page has just come.
+    /// Run queues: readers that are catching up, and readers whose message or page just arrived.
     ready: [VecDeque<Key>; 2],
     /// By the name and the incarnation of their stream.
     tails: BTreeMap<(Arc<str>, u64), Tail>,
-    /// Who waits for any change, and who is still to be woken for the last one.
+    /// Readers waiting for any change, and readers not yet woken for the last one.
     watching: BTreeSet<Key>,
     stirred: BTreeSet<Key>,
-    /// The store's count of changes when those were stirred, and when the tails were.
+    /// The store's change count when the watchers, and the tails, were last woken.
     seen: [u64; 2],
     for_log: VecDeque<Key>,
     filling_bytes: usize,
     timers: BTreeSet<(Millis, Key)>,
     /// SUBSCRIBEs that wait for the log.
     pub(super) opening: BTreeMap<ConnectionId, Opening>,
-    /// Reports that are proposed again, and when. Members get no new leases meanwhile, which bounds them.
+    /// Reports to retry, and when. Bounded, because members get no new leases meanwhile.
     pub(super) lost: VecDeque<(Millis, Box<Report>)>,
     waker: Option<Waker>,
 }
@@ -104,7 +104,7 @@ impl Readers {
         self.last_number
     }
 
-    /// Adds a reader. It begins when its session is pumped.
+    /// Adds a reader. It starts when its session next sends messages.
     pub(super) fn insert(&mut self, slot: SessionSlot, reader: Reader) {
         let key = Key { slot, number: self.next_number() };
         self.all.insert(key, Box::new(reader));
@@ -138,7 +138,7 @@ impl Readers {
         own.find(|(_, reader)| reader.state.tag.text() == text)
     }
 
-    /// Puts a reader in line for a turn, and brings its position up to date.
+    /// Schedules a reader, and updates its position.
     pub(super) fn wake(&mut self, key: Key) {
         let Some(reader) = self.all.get_mut(&key) else { return };
         let waited_for = std::mem::replace(&mut reader.waits_for, Next::Turn);
@@ -156,7 +156,7 @@ impl Readers {
         }
     }
 
-    /// The session's client may take more.
+    /// Wakes the readers that wait for this client's capacity.
     #[inline]
     pub(in crate::engine) fn room_at(&mut self, slot: SessionSlot) {
         if !self.all.is_empty() {
@@ -164,7 +164,7 @@ impl Readers {
         }
     }
 
-    /// A delivery is over. If it was a group's, its lease ends in this way.
+    /// Completes a delivery. A group lease ends with the outcome `end`.
     #[inline]
     pub(in crate::engine) fn delivered(&mut self, slot: SessionSlot, id: PacketId, end: LeaseEnd) {
         if !self.all.is_empty() {
@@ -172,7 +172,7 @@ impl Readers {
         }
     }
 
-    /// The session has other rights. A member is offered again what it has passed on.
+    /// Handles an ACL change. A member is offered the messages that it declined again.
     pub(in crate::engine) fn rights_changed(&mut self, slot: SessionSlot) {
         self.wake_if(slot, |reader| {
             reader.member.iter_mut().for_each(|member| member.wants_join = true);
@@ -202,7 +202,7 @@ impl Readers {
         Poll::Pending
     }
 
-    /// Wakes those whom the changes of the streams concern, for about so much work. Returns the work done.
+    /// Wakes readers affected by stream changes, within about `work_max`. Returns the work done.
     pub(super) fn stir(&mut self, streams: &StreamStore, now: Millis, work_max: usize) -> usize {
         let changes = streams.changes();
         if self.stirred.is_empty() && std::mem::replace(&mut self.seen[0], changes) != changes {
@@ -232,7 +232,7 @@ impl Readers {
         if self.may_fill()
             && let Some(key) = self.for_log.pop_front()
         {
-            // It has waited longest. One that was woken meanwhile has its place in a line.
+            // The longest waiter. A reader woken meanwhile is already in a run queue.
             let reader = self.all.get_mut(&key).filter(|reader| reader.waits_for == Next::Log);
             reader.into_iter().for_each(|reader| reader.waits_for = Next::Turn);
             return Some(key);
@@ -241,7 +241,7 @@ impl Readers {
         self.ready[line].pop_front().or_else(|| self.ready[line ^ 1].pop_front())
     }
 
-    /// Takes a reader out until [`Self::end_turn`], if it waits for a turn.
+    /// Takes a runnable reader out of the table until [`Self::end_turn`].
     pub(super) fn begin_turn(&mut self, key: Key) -> Option<Box<Reader>> {
         self.all.get_mut(&key).filter(|it| it.waits_for == Next::Turn)?.due_at = Millis::NEVER;
         self.all.remove(&key)

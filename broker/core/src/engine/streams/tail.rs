@@ -1,5 +1,5 @@
-//! The readers at the end of one stream. The tail looks at each new message once for all of them, and
-//! wakes only those whose filter matches.
+//! Follows the end of a stream for all caught-up readers. Each new message is examined once, and
+//! wakes only the readers whose filter matches.
 
 use std::collections::BTreeSet;
 
@@ -9,23 +9,23 @@ use crate::state::{ReaderState, Selection};
 use crate::topic::FilterTrie;
 use crate::types::Millis;
 
-/// Readers, by the offset at which they came.
+/// Readers, ordered by the offset at which they joined.
 type Crowd = BTreeSet<(u64, Key)>;
 
-/// Those that have not seen this message.
+/// The readers that have not seen the message at `offset`.
 fn before(crowd: &Crowd, offset: u64) -> impl Iterator<Item = Key> {
     crowd.iter().take_while(move |(at, _)| *at <= offset).map(|(_, key)| *key)
 }
 
 #[derive(Debug)]
 pub(super) struct Tail {
-    /// That of any reader: only its stream counts.
+    /// Copied from any reader; only the stream is used.
     selection: Selection,
-    /// No reader here wants a message before this one.
+    /// No reader here needs a message before this offset.
     offset: u64,
     all: Crowd,
     by_filter: FilterTrie<Crowd>,
-    /// Whether the stream may have more.
+    /// Whether the stream may have new messages.
     pub(super) is_due: bool,
 }
 
@@ -50,7 +50,7 @@ impl Tail {
             .insert((offset, key));
     }
 
-    /// Takes a reader out if it is here, and moves it behind what the tail has looked at.
+    /// Removes a reader, if present, and advances it past the messages already examined.
     pub(super) fn leave(&mut self, key: Key, reader: &mut ReaderState) {
         let (entry, filter) = ((reader.position.offset, key), &reader.selection.filter);
         if self.all.remove(&entry) {
@@ -62,7 +62,7 @@ impl Tail {
         }
     }
 
-    /// Looks at new messages, and returns the work done. `wake` must have its reader leave.
+    /// Examines new messages, and returns the work done. `wake` must remove its reader.
     pub(super) fn follow(
         &mut self,
         streams: &StreamStore,
@@ -71,7 +71,7 @@ impl Tail {
         wake: &mut impl FnMut(&mut Self, Key),
     ) -> usize {
         let (mut work, count_max) = (0, work_max.div_ceil(READER_WORK));
-        // False if the work has run out, perhaps before all were woken.
+        // False if the budget ran out, possibly before all readers were woken.
         let mut wake_all = |tail: &mut Self, keys: Vec<Key>, work: &mut usize| {
             let are_all = keys.len() < count_max;
             *work += keys.len() * READER_WORK;
@@ -103,7 +103,7 @@ impl Tail {
                     continue;
                 }
             };
-            // They find out by themselves what has happened.
+            // The woken readers detect the cause themselves.
             let keys = before(&self.all, first.saturating_sub(1)).take(count_max).collect();
             if wake_all(self, keys, &mut work) {
                 self.offset = first;

@@ -1,4 +1,4 @@
-//! Clients whose source of identity decides about each topic.
+//! Tests per-topic authorisation by an identity provider.
 
 use broker_policy::Action::{self, Publish as Write, Receive, Subscribe as Filter};
 use broker_policy::outside::{OutsideUser, with_will};

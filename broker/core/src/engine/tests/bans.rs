@@ -1,4 +1,4 @@
-//! Banned clients are refused and sent away, until the ban lapses.
+//! Tests that banned clients are rejected and disconnected until the ban expires.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Engines of several nodes, one worker each, that carry interest and messages between them.
+//! A test cluster of single-worker engines that exchange filters and messages.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

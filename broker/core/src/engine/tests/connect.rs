@@ -1,4 +1,4 @@
-//! CONNECT, keep alive, and what a broken packet does.
+//! Tests CONNECT, keep alive and malformed packets.
 
 use super::rig::*;
 use crate::codec::ReasonCode;

@@ -1,4 +1,4 @@
-//! A client that sends one byte a second costs what it has sent, and holds nobody up.
+//! Tests that a client sending one byte per second uses little memory and blocks no others.
 
 use super::rig::*;
 use crate::codec::encode;

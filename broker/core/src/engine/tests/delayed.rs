@@ -1,4 +1,4 @@
-//! `$delayed/<seconds>/<topic>`.
+//! Tests delayed publishing through `$delayed/<seconds>/<topic>`.
 
 use broker_policy::{
     Acl, AclType, Client, DefaultAccess, Group, Policy, Record, Role, RoleAssignment, Settings,

@@ -1,4 +1,4 @@
-//! Messages to clients: windows, queues, limits, expiry, what is told of them.
+//! Tests delivery: in-flight windows, queues, limits, expiry and drop reporting.
 
 use broker_policy::AclType;
 

@@ -1,4 +1,4 @@
-//! Packets as short text, so that a test can state all that a client gets.
+//! Formats packets as short text for assertions.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! A node whose disk is nearly full: what must be kept is turned down, all else goes on.
+//! Tests that a nearly full disk rejects only the messages that need storing.
 
 use super::rig::*;
 use crate::codec::packet::*;

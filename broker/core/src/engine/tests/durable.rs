@@ -1,4 +1,4 @@
-//! Durable sessions: kept by the replicated state, served by whatever engine has the connection.
+//! Tests message delivery for durable sessions.
 
 use super::rig::*;
 use crate::codec::encode;

@@ -1,4 +1,4 @@
-//! `$delayed/<seconds>/<topic>` of QoS 1 and 2, kept by the replicated state.
+//! Tests QoS 1 and 2 delayed messages in the replicated state.
 
 use broker_policy::AclType;
 

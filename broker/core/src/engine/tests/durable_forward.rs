@@ -1,4 +1,4 @@
-//! What durable sessions elsewhere get from the log is not forwarded to them as well.
+//! Tests that messages delivered through the Raft log are not also forwarded.
 
 use super::rig::*;
 use super::two_engines::{carry, other, subscribe_at};

@@ -1,4 +1,4 @@
-//! What a durable session asked for, at CONNECT and SUBSCRIBE, holds on the path through the log.
+//! Tests that CONNECT and SUBSCRIBE options apply to durable delivery.
 
 use super::rig::*;
 use crate::codec::ReasonCode;

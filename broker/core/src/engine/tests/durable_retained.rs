@@ -1,4 +1,4 @@
-//! Retained messages and durable sessions: what is kept, what is refused, in which order.
+//! Tests the storage, rejection and ordering of retained messages for durable sessions.
 
 use super::rig::*;
 use crate::codec::encode;

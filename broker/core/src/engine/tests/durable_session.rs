@@ -1,4 +1,4 @@
-//! Durable sessions begin, are taken over and end: by way of the replicated state.
+//! Tests the creation, takeover and expiry of durable sessions.
 
 use super::rig::*;
 use crate::codec::ReasonCode;

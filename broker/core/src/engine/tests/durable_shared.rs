@@ -1,4 +1,4 @@
-//! Shared Subscriptions of durable sessions, alone and beside those of others.
+//! Tests shared subscriptions with durable members, with and without in-memory ones.
 
 use super::bus::Bus;
 use super::rig::*;

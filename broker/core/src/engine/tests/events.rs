@@ -1,4 +1,4 @@
-//! Events for rules.
+//! Tests the events emitted for rules.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! Extended authentication: whose turn it is, and whom success belongs to.
+//! Tests enhanced authentication: packet order and the resulting identity.
 
 use broker_policy::{Client, Policy, Record, ScramCredential};
 

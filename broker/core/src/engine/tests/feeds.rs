@@ -1,4 +1,4 @@
-//! Clients' messages on their way into feeds.
+//! Tests how client messages enter integration queues.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Messages at the gate. The payload tells this gate what to do.
+//! Tests message validation, with a mock whose result depends on the payload.
 
 use std::sync::Arc;
 
@@ -355,7 +355,7 @@ fn a_trace_shows_the_verdict() {
     }
     tapped.expect(&[
         "from In PUBLISH t/a Refused: schema s: bad",
-        "from In PUBLISH t/a None: it goes to invalid after schema s: divert",
+        "from In PUBLISH t/a None: it is diverted to invalid by schema s: divert",
         "from In PUBLISH invalid Allowed",
     ]);
 }

@@ -1,4 +1,4 @@
-//! A session in memory moves while others publish: nothing is lost, doubled or out of order.
+//! Tests that a session handover does not lose, duplicate or reorder concurrent publishes.
 
 use super::rig::*;
 use super::two_engines::other;

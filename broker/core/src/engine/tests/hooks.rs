@@ -1,4 +1,4 @@
-//! What waits for extensions. These hooks leave every ruling open, and the test gives them.
+//! Tests extension hooks, with a mock that defers every result to the test.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! An administrator lists, describes and disconnects clients.
+//! Tests listing, describing and disconnecting clients through the admin API.
 
 use broker_admin_api::{ClientDetail, ClientDrops, ClientPage, ClientQuery, DisconnectRequest};
 use broker_admin_api::{ClientList, ClientOrder};

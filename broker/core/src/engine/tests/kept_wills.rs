@@ -1,4 +1,4 @@
-//! The wills of sessions in memory, in a cluster.
+//! Tests the replicated wills of in-memory sessions.
 
 use super::rig::*;
 use crate::codec::packet::*;

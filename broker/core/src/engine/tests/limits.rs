@@ -1,4 +1,4 @@
-//! Limits: who is over one is told by the specification's reason code, and it is counted.
+//! Tests that exceeding a limit returns the specified reason code and is counted.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What differs between listeners: mount points, and what of the protocol clients may use.
+//! Tests per-listener mount points and MQTT restrictions.
 
 use broker_policy::AclType;
 

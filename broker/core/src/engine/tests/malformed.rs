@@ -1,5 +1,4 @@
-//! Every malformed packet of every type, against the specification's answer: the table
-//! `tests/vectors/malformed.txt`.
+//! Tests the response to each malformed packet in `tests/vectors/malformed.txt`.
 
 use std::collections::BTreeSet;
 

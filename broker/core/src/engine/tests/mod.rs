@@ -1,4 +1,4 @@
-//! Tests of the engine: bytes and answers in, packets and effects out, time as told.
+//! Engine tests. They supply bytes, outcomes and virtual time, and check packets and effects.
 
 mod asked;
 mod bans;

@@ -1,4 +1,4 @@
-//! What Mosquitto's clients are used to, where it differs from what the specification suggests.
+//! Tests the Mosquitto profile's deviations from the specification's recommendations.
 
 use super::rig::*;
 use crate::codec::ReasonCode;

@@ -1,4 +1,4 @@
-//! Some clients are disconnected to even the load.
+//! Tests disconnecting clients to rebalance load.
 
 use super::rig::*;
 use crate::codec::packet::*;

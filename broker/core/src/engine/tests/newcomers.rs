@@ -1,4 +1,4 @@
-//! Retained messages that are under way while a client subscribes.
+//! Tests retained messages that are being committed while a client subscribes.
 
 use super::handover::{announce, fetch, move_session};
 use super::rig::*;

@@ -1,4 +1,4 @@
-//! Topic Aliases that the server sets.
+//! Tests server-assigned topic aliases.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! One user's data in an engine's memory is found and erased.
+//! Tests finding and erasing one user's data in an engine.
 
 use broker_admin_api::{MessagePlace, PersonRequest};
 

@@ -1,4 +1,4 @@
-//! Policy changes while clients are connected.
+//! Tests policy changes while clients are connected.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A new policy while there are more sessions than are looked at in one portion.
+//! Tests policy changes that affect more sessions than fit in one batch.
 
 use std::sync::Arc;
 

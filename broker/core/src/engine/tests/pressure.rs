@@ -1,4 +1,4 @@
-//! Memory is scarce: who publishes most waits, the others don't.
+//! Tests that memory backpressure pauses only the heaviest publishers.
 
 use super::rig::*;
 use crate::codec::packet::*;

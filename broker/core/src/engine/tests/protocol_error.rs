@@ -1,4 +1,4 @@
-//! What a client must not do, statement by statement: 5.0 says why, 3.1.1 closes.
+//! Tests client protocol errors: MQTT 5.0 gets a reason code, and 3.1.1 is just disconnected.
 
 use super::rig::*;
 use crate::codec::packet::*;

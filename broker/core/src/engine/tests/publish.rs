@@ -1,4 +1,4 @@
-//! PUBLISH from clients, and its acknowledgements.
+//! Tests inbound PUBLISH and its acknowledgements.
 
 use broker_policy::AclType;
 

@@ -1,4 +1,4 @@
-//! Reason Strings of refusals.
+//! Tests the Reason Strings of rejections.
 
 use broker_policy::AclType;
 
@@ -79,13 +79,13 @@ fn a_refusal_says_what_to_change() {
         (
             "CONNACK",
             0x8C,
-            "this authentication method is not offered here: use SCRAM-SHA-256 where passwords are \
-             taken, or connect without one",
+            "unsupported authentication method: use SCRAM-SHA-256 if the listener accepts \
+             passwords, or omit the method",
         ),
         ("PUBACK", 0x87, "not allowed to publish to this topic"),
         ("PUBREC", 0x87, "not allowed to publish to this topic"),
         ("SUBACK", 0x87, "not allowed to subscribe to this topic filter"),
-        ("SUBACK", 0x97, "a session has at most 1 subscriptions"),
+        ("SUBACK", 0x97, "the limit is 1 subscriptions per session"),
         ("UNSUBACK", 0x87, "not allowed to unsubscribe from this topic filter"),
         ("DISCONNECT", 0x95, "packet of 106 bytes exceeds the maximum of 90"),
     ];
@@ -122,10 +122,10 @@ fn a_reason_that_does_not_fit_is_left_out_and_the_refusal_is_not() {
 fn a_protocol_error_says_which() {
     let mut rig = Rig::new();
     let cases: [(&[u8], u8, &str); 6] = [
-        (&[0x30, 6, 0, 0, 3, 0x23, 0, 1], 0x82, "stands for no topic yet"),
-        (&[0x30, 6, 0, 0, 3, 0x23, 0, 33], 0x94, "must lie in 1 to 32"),
-        (&[0xE0, 7, 0, 5, 0x11, 0, 0, 0, 9], 0x82, "session expiry interval in connect"),
-        (&[0xF0, 0], 0x82, "authentication method in connect"),
+        (&[0x30, 6, 0, 0, 3, 0x23, 0, 1], 0x82, "topic alias is not set"),
+        (&[0x30, 6, 0, 0, 3, 0x23, 0, 33], 0x94, "must be from 1 to 32"),
+        (&[0xE0, 7, 0, 5, 0x11, 0, 0, 0, 9], 0x82, "session expiry interval of 0"),
+        (&[0xF0, 0], 0x82, "authentication method in CONNECT"),
         (&[0x82, 0], 0x81, "cut short"),
         (&[0x36, 0], 0x81, "qos"),
     ];
@@ -145,10 +145,10 @@ fn a_disconnect_of_the_server_says_why() {
     let id = rig.client("a");
     rig.client("a");
     let all = refusals(&mut rig, id);
-    assert!(all[0].2.as_deref().is_some_and(|text| text.contains("its own")), "{all:?}");
+    assert!(all[0].2.as_deref().is_some_and(|text| text.contains("a unique ID")), "{all:?}");
     let id = rig.connect(Connect { keep_alive_seconds: 10, ..connect("b") });
     rig.wait(15_000);
     let all = refusals(&mut rig, id);
     assert_eq!(all[0].1, ReasonCode::KeepAliveTimeout.as_u8());
-    assert!(all[0].2.as_deref().is_some_and(|text| text.contains("pingreq")), "{all:?}");
+    assert!(all[0].2.as_deref().is_some_and(|text| text.contains("PINGREQ")), "{all:?}");
 }

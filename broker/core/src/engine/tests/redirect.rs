@@ -1,4 +1,4 @@
-//! Clients that are sent to another server.
+//! Tests server redirection.
 
 use super::rig::*;
 use crate::codec::packet::*;

@@ -1,4 +1,4 @@
-//! Why a device can't connect, or may not do what it tries: what the log is told.
+//! Tests the logging of rejected connections and authorisation failures.
 
 use broker_policy::AclType;
 

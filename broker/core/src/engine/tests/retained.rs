@@ -1,4 +1,4 @@
-//! Retained messages for new Subscriptions.
+//! Tests retained delivery to new subscriptions.
 
 use broker_policy::AclType;
 

@@ -1,4 +1,4 @@
-//! An engine under test with the simplest driver: one node, one worker, everybody admitted.
+//! The test harness: an engine with a minimal single-worker driver that accepts every client.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;

@@ -1,4 +1,4 @@
-//! Whatever clients send and in whatever order answers come, the engine neither panics nor leaks.
+//! Tests that arbitrary input and outcome ordering cause no panic or leak.
 
 use proptest::prelude::*;
 

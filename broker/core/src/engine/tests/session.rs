@@ -1,4 +1,4 @@
-//! Sessions: how long they live, and how they move.
+//! Tests session expiry and takeover.
 
 use super::rig::*;
 use crate::codec::packet::*;

@@ -1,5 +1,5 @@
-//! Members of a group come and go, on two engines that learn of each other late. Against the plain
-//! statement: a message is for one member; one that waits for an acknowledgement is never lost.
+//! Property test of shared subscriptions with membership churn on two lagging engines: each message
+//! goes to one member, and no unacknowledged message is lost.
 
 use std::collections::BTreeMap;
 

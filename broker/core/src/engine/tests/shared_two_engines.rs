@@ -1,4 +1,4 @@
-//! Shared Subscriptions over two engines, and what happens when one knows less than the other.
+//! Tests shared subscriptions across two engines, including stale membership.
 
 use super::bus::*;
 use super::rig::*;

@@ -1,4 +1,4 @@
-//! The replicated state behind a rig: a log that one member agrees on at once, or when a test says.
+//! A replicated state for tests: a single-node log that commits immediately or on demand.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! Clients' messages on their way into streams.
+//! Tests how client messages enter streams.
 
 use std::sync::Arc;
 

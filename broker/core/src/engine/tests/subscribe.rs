@@ -1,4 +1,4 @@
-//! SUBSCRIBE and UNSUBSCRIBE.
+//! Tests SUBSCRIBE and UNSUBSCRIBE.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `$SYS`: read by who has the right, written by nobody.
+//! Tests that `$SYS` is readable by authorised clients and never writable.
 
 use broker_policy::AclType;
 

@@ -1,4 +1,4 @@
-//! The timeline says why each connection has ended.
+//! Tests that the timeline records why each connection closed.
 
 use broker_admin_api::PersonRequest;
 
@@ -34,10 +34,10 @@ fn each_end_has_its_cause_in_words() {
         "lost Connected",
         "lost Disconnected the connection was closed or lost",
         "silent Connected",
-        "silent Disconnected the keep-alive ran out",
+        "silent Disconnected keep-alive timeout",
         "twin Connected",
         "twin TakenOver",
-        " Refused what came is no valid CONNECT",
+        " Refused invalid CONNECT packet",
     ];
     let told = told(&rig);
     assert_eq!(told.len(), expected.len(), "{told:#?}");

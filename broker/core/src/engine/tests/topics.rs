@@ -1,4 +1,4 @@
-//! Topics in place of others, and Subscriptions that every client is given.
+//! Tests topic rewrites and automatic subscriptions.
 
 use broker_policy::AclType;
 

@@ -1,4 +1,4 @@
-//! What taps catch.
+//! Tests the events that live traces capture.
 
 use broker_admin_api::TraceEvent;
 use broker_policy::AclType;
@@ -75,7 +75,7 @@ fn a_clients_trace_has_each_of_its_packets_with_the_deciding_rule_and_none_of_ot
     tapped.expect(&[
         "a In CONNECT - None: MQTT 5.0, clean start",
         "a Out CONNACK - Allowed: a new session",
-        "a In SUBSCRIBE t/# Allowed: allowed by default access",
+        "a In SUBSCRIBE t/# Allowed: allowed by default:",
         "a Out SUBACK - None: granted QoS 1",
         "a In SUBSCRIBE no/1 Refused: denied by role role: deny",
         "a Out SUBACK - Refused: NotAuthorized (0x87)",
@@ -133,7 +133,7 @@ fn a_topics_trace_follows_messages_to_queues_groups_and_drops() {
     tapped.rig.lose(p);
     tapped.expect(&[
         "p In PUBLISH t/1 Allowed",
-        "away Out PUBLISH t/1 Queued: it waits until the client connects",
+        "away Out PUBLISH t/1 Queued: queued until the client connects",
         "p In PUBLISH t/1 Allowed",
         "away Out PUBLISH t/1 Dropped: the session's queue is full",
         "p In PUBLISH t/1 Allowed",
@@ -152,7 +152,7 @@ fn a_trace_has_the_deliveries_and_drops_of_durable_sessions() {
     tapped.rig.subscribe(s, "t", AtLeastOnce);
     let p = tapped.rig.client("p");
     (0..2).for_each(|_| tapped.publish(p, "t", AtLeastOnce));
-    let (taken, queued) = ("p In PUBLISH t Allowed", "- Out PUBLISH t Queued: it goes to");
+    let (taken, queued) = ("p In PUBLISH t Allowed", "- Out PUBLISH t Queued: queued for");
     let full = "s Out PUBLISH t Dropped: the session's queue is full";
     tapped.expect(&[taken, queued, "s Out PUBLISH t Allowed", taken, queued, full]);
 }
@@ -206,5 +206,5 @@ fn a_waiting_message_is_refused_for_the_right_that_its_receiver_has_lost() {
     let mut tapped = Tapped::new(rig, Subject::Topic("t".into()));
     let second = tapped.rig.open();
     tapped.rig.send(second, &Packet::Connect(device()));
-    tapped.expect(&["s Out PUBLISH t Refused: denied: the client has lost the right to subscribe"]);
+    tapped.expect(&["s Out PUBLISH t Refused: denied: the client may no longer subscribe"]);
 }

@@ -1,4 +1,4 @@
-//! Two engines that forward to each other.
+//! Tests message forwarding between two engines.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! MQTT 3.1 clients, byte by byte.
+//! Byte-level tests of MQTT 3.1 clients.
 
 use super::rig::*;
 use crate::codec::packet::*;

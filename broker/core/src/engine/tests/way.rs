@@ -1,4 +1,4 @@
-//! The explanation of a message agrees with what happens when it is sent.
+//! Tests that a message's predicted route matches its actual delivery.
 
 use std::collections::BTreeMap;
 

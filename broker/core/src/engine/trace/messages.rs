@@ -1,4 +1,4 @@
-//! The way of a message, for the traces of its topic and of the clients that it concerns.
+//! Records each step of a message's delivery for topic and client traces.
 
 use broker_admin_api::TraceDirection::{self, In, Out};
 use broker_admin_api::TraceVerdict::{Allowed, Dropped, Queued, Refused};
@@ -21,19 +21,19 @@ use crate::types::{Millis, PacketId, QoS};
 /// Why a receiver does not get a message.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) enum Lost<'a> {
-    /// As events for rules name it.
+    /// A cause that rule events also report.
     Undelivered(Loss),
-    /// It lacks the right.
+    /// The receiver is not authorised.
     Denied,
     /// The message has QoS 0, and the client is not connected.
     Offline,
-    /// The packet is larger than the client takes.
+    /// The packet exceeds the client's Maximum Packet Size.
     TooLarge,
-    /// The topic lies outside its listener's mount point.
+    /// The topic is outside the listener's mount point.
     Unmounted,
-    /// This group has no member that may have it.
+    /// This group has no eligible member.
     NoMember(&'a str),
-    /// An extension keeps it from this receiver, in these words.
+    /// An extension withheld it from this receiver, for this reason.
     Withheld(&'a str),
 }
 
@@ -41,7 +41,7 @@ impl Lost<'_> {
     pub(in crate::engine) const EXPIRED: Self = Self::Undelivered(Loss::Expired);
 }
 
-/// A message that enters without a PUBLISH: its kind, its client and that client's user.
+/// The origin of a message without a PUBLISH packet: its kind, client ID and username.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::engine) struct Source<'a>(
     pub(in crate::engine) &'static str,
@@ -50,12 +50,12 @@ pub(in crate::engine) struct Source<'a>(
 );
 
 impl<'a> Source<'a> {
-    /// The replicated state publishes for a client, or for a rule or a bridge.
+    /// The origin of a message that the replicated state publishes for a client, rule or bridge.
     pub(in crate::engine) fn of_state(client_id: &'a str) -> Self {
         match client_id.starts_with('\0') {
-            true => Self("a message of a rule, a bridge or the admin API", "", None),
+            true => Self("a message from a rule, a bridge or the admin API", "", None),
             false if client_id == crate::types::ClientId::HTTP => {
-                Self("a keyed or delayed message by HTTP", client_id, None)
+                Self("an idempotent or delayed HTTP publish", client_id, None)
             }
             false => Self("a will or a delayed message", client_id, None),
         }
@@ -99,7 +99,7 @@ impl<'a> Probe<'a> {
         });
     }
 
-    /// A client's message is admitted.
+    /// Traces an admitted client message.
     pub(in crate::engine) fn accepted(
         &mut self,
         now: Millis,
@@ -111,12 +111,12 @@ impl<'a> Probe<'a> {
         self.taps.count(now, who.client_id, publish);
         self.message(who, In, publish, || who.ruling(Allowed, Action::Publish, publish.topic));
         if publish.qos != QoS::AtMostOnce && route.durable.shards != 0 {
-            let why = "it goes to the queues of durable sessions";
+            let why = "queued for durable sessions";
             self.outward(Who::default(), publish, || Ruling::new(Queued, why));
         }
     }
 
-    /// A client's message is taken, and no subscriber gets it now.
+    /// Traces a client message that is accepted but not routed now.
     pub(in crate::engine) fn taken(
         &mut self,
         slot: SessionSlot,
@@ -127,7 +127,7 @@ impl<'a> Probe<'a> {
         self.message(self.client(slot), In, publish, || Ruling::new(verdict, why));
     }
 
-    /// A client's message reaches nobody. Its acknowledgement has this code.
+    /// Traces a client message that reaches no subscriber, with its reason code.
     pub(in crate::engine) fn declined(
         &mut self,
         slot: SessionSlot,
@@ -146,13 +146,13 @@ impl<'a> Probe<'a> {
                 )
             }
             ReasonCode::NoMatchingSubscribers => {
-                Ruling::new(Dropped, "no subscriber, rule or bridge takes this topic")
+                Ruling::new(Dropped, "no subscriber, rule or bridge matches this topic")
             }
             _ => Ruling::new(Refused, words(reason_code.into(), PacketType::PubAck, config)),
         });
     }
 
-    /// A message enters without a PUBLISH.
+    /// Traces a message that originates without a PUBLISH packet.
     pub(in crate::engine) fn entered(
         &mut self,
         now: Millis,
@@ -163,7 +163,7 @@ impl<'a> Probe<'a> {
         self.message(source.who(), In, publish, || Ruling::new(Allowed, source.0));
     }
 
-    /// Such a message is not published.
+    /// Traces a broker-originated message that is not published.
     pub(in crate::engine) fn withheld(
         &mut self,
         source: Source<'_>,
@@ -173,7 +173,7 @@ impl<'a> Probe<'a> {
         self.message(source.who(), In, publish, || Ruling::new(Dropped, why).after(source.0));
     }
 
-    /// The gate changes or refuses such a message.
+    /// Traces a broker-originated message that validation transformed or rejected.
     pub(in crate::engine) fn judged(
         &mut self,
         source: Source<'_>,
@@ -184,7 +184,7 @@ impl<'a> Probe<'a> {
         self.message(source.who(), In, publish, || Ruling::new(verdict, why()).after(source.0));
     }
 
-    /// A PUBLISH is on its way to a client.
+    /// Traces a PUBLISH sent to a client.
     pub(in crate::engine) fn delivered(
         &mut self,
         slot: ConnectionSlot,
@@ -202,11 +202,11 @@ impl<'a> Probe<'a> {
         });
     }
 
-    /// A message waits in a session of this engine.
+    /// Traces a message queued in a local session.
     pub(in crate::engine) fn queued(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
         let why = match self.sessions.get(slot).and_then(|session| session.connection) {
-            Some(_) => "it waits until the client can take it",
-            None => "it waits until the client connects",
+            Some(_) => "queued until the client can receive it",
+            None => "queued until the client connects",
         };
         self.outward(self.client(slot), publish, || Ruling::new(Queued, why));
     }
@@ -216,7 +216,7 @@ impl<'a> Probe<'a> {
         self.message(who, Out, &Publish { packet_id: None, ..*publish }, ruling);
     }
 
-    /// A session does not get a message; with `None`, a group.
+    /// Traces a dropped delivery to a session or, with `None`, to a group.
     pub(in crate::engine) fn lost(
         &mut self,
         slot: impl Into<Option<SessionSlot>>,
@@ -249,12 +249,12 @@ impl<'a> Probe<'a> {
         }
     }
 
-    /// A message of a durable session has expired.
+    /// Traces a message that expired in a durable session.
     pub(in crate::engine) fn expired_stored(&mut self, slot: SessionSlot, message: &StoredMessage) {
         self.lost_stored(self.client(slot), message, Loss::Expired);
     }
 
-    /// The replicated state has dropped these deliveries.
+    /// Traces deliveries dropped by the replicated state.
     pub(in crate::engine) fn lost_in_state(&mut self, drops: &[Undelivered]) {
         for Undelivered { client_id, username, message, loss, .. } in drops {
             let who = Source("", client_id.as_str(), username.as_deref()).who();
@@ -262,7 +262,7 @@ impl<'a> Probe<'a> {
         }
     }
 
-    /// The message may lie in a file, so it is read only if a trace could want it.
+    /// The message may be on disk, so it is read only if a trace could match.
     fn lost_stored(&mut self, who: Who<'_>, message: &StoredMessage, loss: Loss) {
         let is_traced = who.client_id.is_some_and(|id| self.taps.of_client(id) != 0);
         if (is_traced || self.taps.has_topic_traces())
@@ -277,7 +277,7 @@ impl<'a> Probe<'a> {
         self.outward(who, publish, || {
             let why: &str = match lost {
                 Lost::Denied => return who.ruling(Refused, Action::Receive, publish.topic),
-                Lost::NoMember(group) => &format!("{group} has no member that can have it"),
+                Lost::NoMember(group) => &format!("{group} has no member that can receive it"),
                 Lost::Undelivered(Loss::QueueFull) => "the session's queue is full",
                 Lost::Undelivered(Loss::SlowConsumer) => {
                     "the client reads too slowly, and QoS 0 is not queued"
@@ -286,7 +286,7 @@ impl<'a> Probe<'a> {
                 Lost::Withheld(why) => why,
                 Lost::Offline => "the client is not connected, and QoS 0 is not queued",
                 Lost::TooLarge => "it is larger than the client's Maximum Packet Size",
-                Lost::Unmounted => "the topic lies outside the listener's mount point",
+                Lost::Unmounted => "the topic is outside the listener's mount point",
             };
             Ruling::new(Dropped, why)
         });

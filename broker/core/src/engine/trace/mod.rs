@@ -1,5 +1,5 @@
-//! Tells the [taps](crate::tap) what happens, and why. While there are none, each place that calls
-//! [`Outputs::tap`] costs one comparison.
+//! Records engine events for [live traces](crate::tap) (taps). Without an active trace, each call
+//! to [`Outputs::tap`] costs one comparison.
 
 mod messages;
 mod packets;
@@ -18,7 +18,7 @@ use crate::tap::{Harvest, Subject, TapSpec, Taps, shortened};
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
-    /// Takes what the taps have caught, and goes on with these taps.
+    /// Returns the captured events, and replaces the active taps with `specs`.
     pub fn exchange_taps(&mut self, now: Millis, specs: &[TapSpec]) -> Harvest {
         self.stamp_taps(|| now);
         let is_trace =
@@ -27,7 +27,7 @@ impl Engine {
         Taps::exchange(&mut self.connections.taps, specs)
     }
 
-    /// The driver calls this at the end of each pass. It gives the pass's events their time.
+    /// Timestamps the captured events. The driver calls it after each event-loop iteration.
     #[inline]
     pub fn stamp_taps(&mut self, now: impl FnOnce() -> Millis) {
         if let Some(taps) = &mut self.connections.taps {
@@ -35,8 +35,8 @@ impl Engine {
         }
     }
 
-    /// Tells traces why the driver is about to refuse a login. Only the driver knows whether the User
-    /// Name may be shown, because it could be a token.
+    /// Traces why the driver is about to reject a login. Only the driver knows whether the username
+    /// may be shown, because it could be a token.
     pub fn trace_refusal(&mut self, id: ConnectionId, username: Option<&str>, reason: &str) {
         if let Some(taps) = &mut self.connections.taps {
             taps.refusal = Some((id, name_of(username).map(shortened), reason.to_owned()));
@@ -44,7 +44,7 @@ impl Engine {
     }
 }
 
-/// The taps, and what they may look at.
+/// The active taps, and the engine state that they can read.
 pub(super) struct Probe<'a> {
     taps: &'a mut Taps,
     config: &'a EngineConfig,
@@ -113,7 +113,7 @@ impl<'a> Who<'a> {
         }
     }
 
-    /// The rule behind a decision that the engine has made.
+    /// Explains which ACL caused an authorisation decision.
     fn ruling(self, verdict: TraceVerdict, action: Action, topic: &str) -> Ruling {
         let is_allowed = verdict == TraceVerdict::Allowed;
         let verb = if is_allowed { "allowed" } else { "denied" };
@@ -121,11 +121,11 @@ impl<'a> Who<'a> {
         let explanation = rights.explain(action, topic);
         let role = match &explanation.because {
             Because::SourceDecides if verdict != TraceVerdict::None => {
-                return Ruling::new(verdict, format!("{verb} by the user's source of identity"));
+                return Ruling::new(verdict, format!("{verb} by the user's identity provider"));
             }
-            // Only a message that has waited can be kept from a client that may receive its topic.
+            // Receiving is allowed, so this is a queued message of a revoked subscription.
             _ if explanation.is_allowed && !is_allowed && action == Action::Receive => {
-                return Ruling::new(verdict, "denied: the client has lost the right to subscribe");
+                return Ruling::new(verdict, "denied: the client may no longer subscribe");
             }
             _ if explanation.is_allowed && !is_allowed && rights.reads_flags() => {
                 return Ruling::new(
@@ -133,11 +133,11 @@ impl<'a> Who<'a> {
                     "denied by the login's ACL for this QoS or RETAIN flag",
                 );
             }
-            // Such as a command to a broker that takes none.
+            // For example, a `$CONTROL` command while commands are disabled.
             _ if explanation.is_allowed && !is_allowed => {
                 return Ruling::new(
                     verdict,
-                    "denied: the broker takes no such message on this topic",
+                    "denied: the broker does not accept this message on this topic",
                 );
             }
             Because::Acl { role, .. } | Because::WildcardSubscription { role } => {
@@ -149,7 +149,7 @@ impl<'a> Who<'a> {
     }
 }
 
-/// What became of a packet, and why.
+/// A packet's traced outcome and its reason.
 struct Ruling {
     verdict: TraceVerdict,
     why: String,
@@ -161,7 +161,7 @@ impl Ruling {
         Self { verdict, why: why.into(), role: None }
     }
 
-    /// Puts a fact before the reason.
+    /// Prepends context to the reason.
     fn after(self, fact: &str) -> Self {
         Self { why: format!("{fact}; {}", self.why), ..self }
     }

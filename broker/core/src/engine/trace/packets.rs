@@ -1,5 +1,4 @@
-//! The packets of a traced client, but for its messages. Nothing here reads a password or
-//! Authentication Data.
+//! Traces a client's packets other than PUBLISH. It never reads passwords or Authentication Data.
 
 use broker_admin_api::TraceDirection::{self, In, Out};
 use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
@@ -16,7 +15,7 @@ use crate::engine::reason::Fault;
 use crate::tap::{Marks, shortened};
 use crate::types::{ConnectionId, PacketId, ProtocolVersion, QoS};
 
-/// The reason codes of a SUBACK or UNSUBACK that are named.
+/// Maximum reason codes listed for a SUBACK or UNSUBACK.
 const CODES_MAX: usize = 16;
 
 impl<'a> Probe<'a> {
@@ -31,7 +30,7 @@ impl<'a> Probe<'a> {
         (marks != 0).then_some((who, marks))
     }
 
-    /// A packet has come. A PUBLISH is noted when it is decided.
+    /// Traces an inbound packet. A PUBLISH is traced later, with its outcome.
     pub(in crate::engine) fn received(&mut self, id: ConnectionId, packet: &Packet<'_>) {
         let slot = slot_of(id);
         if let Packet::Connect(connect) = packet {
@@ -52,7 +51,7 @@ impl<'a> Probe<'a> {
         }
     }
 
-    /// A packet is on its way to the client. [`Self::turned_away`] has noted a refusing CONNACK.
+    /// Traces an outbound packet. [`Self::turned_away`] traces a failure CONNACK.
     pub(in crate::engine) fn sent(&mut self, slot: ConnectionSlot, packet: &Packet<'_>) {
         if !matches!(packet, Packet::ConnAck(connack) if connack.reason_code.is_error()) {
             self.packet(slot, Out, packet);
@@ -81,7 +80,7 @@ impl<'a> Probe<'a> {
         self.packet(slot, Out, &packet);
     }
 
-    /// A CONNECT is refused.
+    /// Traces a rejected CONNECT.
     pub(in crate::engine) fn turned_away(&mut self, id: ConnectionId, fault: Fault) {
         let told = self.taps.refusal.take().filter(|(refused, ..)| *refused == id);
         let Some((mut who, marks)) = self.traced(slot_of(id)) else { return };
@@ -96,18 +95,18 @@ impl<'a> Probe<'a> {
         self.taps.record(marks, None, || who.event(Out, TracePacket::ConnAck, ruling()));
     }
 
-    /// The broker ends a connection.
+    /// Traces a close by the broker.
     pub(in crate::engine) fn closed(&mut self, id: ConnectionId, fault: Option<Fault>) {
         let config = self.config;
         self.ended(id, Out, || match fault {
             Some(fault) => words(fault, PacketType::Disconnect, config),
-            None => "the broker closes the connection".to_owned(),
+            None => "the broker closed the connection".to_owned(),
         });
     }
 
-    /// A connection has ended from the other side.
+    /// Traces a connection closed or lost on the client's side.
     pub(in crate::engine) fn broken(&mut self, id: ConnectionId) {
-        self.ended(id, In, || "the connection has ended without DISCONNECT".to_owned());
+        self.ended(id, In, || "the connection closed without DISCONNECT".to_owned());
     }
 
     fn ended(&mut self, id: ConnectionId, direction: TraceDirection, why: impl Fn() -> String) {
@@ -127,7 +126,7 @@ impl<'a> Probe<'a> {
         });
     }
 
-    /// One event for each filter, with the rule that decides about it.
+    /// Traces each filter, with the ACL that applies to it.
     fn filters<'f>(
         &mut self,
         slot: ConnectionSlot,
@@ -144,7 +143,7 @@ impl<'a> Probe<'a> {
         };
         for (filter, qos) in filters {
             self.taps.record(marks, None, || {
-                // Rights concern the filter inside the address of a stream.
+                // ACLs apply to the topic filter within a stream address.
                 let (whole, inner) = (filter, crate::engine::streams::inner_filter(filter, true));
                 let filter = inner.unwrap_or(filter);
                 let own = config.own_filter(listener, filter);
@@ -189,7 +188,7 @@ fn describe(
     match packet {
         Packet::Connect(connect) => (TracePacket::Connect, None, plain(&terms(connect))),
         Packet::ConnAck(connack) => {
-            let why = if connack.session_present { "the session goes on" } else { "a new session" };
+            let why = if connack.session_present { "session resumed" } else { "a new session" };
             (TracePacket::ConnAck, None, Ruling::new(TraceVerdict::Allowed, why))
         }
         Packet::Publish(publish) => (TracePacket::Publish, publish.packet_id, plain("")),
@@ -209,7 +208,7 @@ fn describe(
         }
         Packet::PingReq => (TracePacket::PingReq, None, plain("")),
         Packet::PingResp => (TracePacket::PingResp, None, plain("")),
-        // The end of the connection follows, with the reason in words.
+        // A close event with the reason text follows.
         Packet::Disconnect(end) => (TracePacket::Disconnect, None, plain(&name(end.reason_code))),
         Packet::Auth(auth) => (TracePacket::Auth, None, plain(&name(auth.reason_code))),
     }
@@ -229,7 +228,7 @@ fn terms(connect: &Connect<'_>) -> String {
         Some(format!("MQTT {version}")),
         connect.clean_start.then(|| "clean start".to_owned()),
         Some(format!("keep alive {} s, session expiry {expiry}", connect.keep_alive_seconds)),
-        connect.user_name.is_none().then(|| "no user name".to_owned()),
+        connect.user_name.is_none().then(|| "no username".to_owned()),
         connect.password.is_none().then(|| "no password".to_owned()),
         connect.will.as_ref().map(|will| format!("will to {}", shortened(will.topic))),
     ];
@@ -240,7 +239,7 @@ fn name(reason_code: ReasonCode) -> String {
     format!("{reason_code:?} ({:#04x})", reason_code.as_u8())
 }
 
-/// The code, and what it means in this packet.
+/// Formats a reason code with its Reason String.
 pub(super) fn words(fault: Fault, packet: PacketType, config: &EngineConfig) -> String {
     match fault.text(packet, config) {
         Some(text) => format!("{}: {text}", name(fault.reason_code())),

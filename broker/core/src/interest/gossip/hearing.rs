@@ -1,4 +1,4 @@
-//! What follows from the filters that a peer tells, and from its silence. Pure.
+//! Handling of the filters that peers advertise, and removal of stale ones. Pure.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use crate::interest::inbound::{Heard, SnapshotPart};
 use crate::interest::{InterestChange, InterestMessage, RemoteInterest};
 use crate::types::NodeId;
 
-/// How far the workers are with the groups of a peer whose link has come up.
+/// Progress in restoring a reconnected peer's shared subscription groups on the workers.
 #[derive(Debug)]
 pub(super) struct Returning {
     next: Arc<str>,
-    /// The newest acknowledgement. It says that the workers know all groups, so it waits.
+    /// The latest acknowledgement, deferred until the workers have all groups.
     held: Option<InterestMessage>,
 }
 
@@ -21,7 +21,7 @@ impl InterestGossip {
         let (epoch, first) = (part.epoch, part.first);
         let was_partial = self.inbound.is_partial(node);
         let heard = self.inbound.snapshot(node, part, self.outbound.slice);
-        // After several parts, a paced peer says when the changes behind them are told too.
+        // After a multi-part snapshot, a paced peer signals the end of its buffered changes.
         let is_all =
             matches!(heard, Heard::Changed { .. }) && (first || !self.outbound.is_paced(node));
         if matches!(heard, Heard::Part { .. }) {
@@ -59,7 +59,7 @@ impl InterestGossip {
         self.workers_moved_on();
     }
 
-    /// Gives the workers the next slice of the groups that a peer has told; false if it has no number.
+    /// Sends the workers the next batch of a peer's groups; false if it has no destination number.
     pub(super) fn restore_groups(&mut self, node: NodeId) -> bool {
         let (from, held) = match self.returning.remove(&node) {
             Some(Returning { next, held }) => (Bound::Included(next), held),
@@ -79,8 +79,8 @@ impl InterestGossip {
         true
     }
 
-    /// Has the workers route by a peer's changes; gives the update after which they do. Without a number
-    /// the peer can't be routed to, and nothing is acknowledged: there are more peers than destinations.
+    /// Sends a peer's changes to the workers, and returns the update number. If destination numbers
+    /// are exhausted, the peer is unroutable and nothing is acknowledged.
     fn route_to(&mut self, node: NodeId, mut changes: Vec<InterestChange>) -> Option<u64> {
         if !self.linked.contains(&node) {
             changes.retain(|change| !matches!(change, InterestChange::Shared { .. }));
@@ -105,8 +105,8 @@ impl InterestGossip {
         }
     }
 
-    /// Removes a slice of a peer's stale filters; true after the last. Only then do the workers hear of it:
-    /// an outdated route just forwards in vain.
+    /// Removes a batch of a peer's stale filters; true when done. Workers are notified only then,
+    /// since a stale route merely causes needless forwarding.
     pub(super) fn sweep(&mut self, node: NodeId) -> bool {
         let (stale, is_over) = self.inbound.sweep(node, self.outbound.slice);
         let Some(destination) = self.destinations.of(node) else { return is_over };

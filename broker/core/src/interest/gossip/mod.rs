@@ -1,4 +1,4 @@
-//! The exchange of interest between the workers of this node and its peers. Pure.
+//! The exchange of subscription interest between this node's workers and its peers. Pure.
 
 mod hearing;
 
@@ -16,59 +16,59 @@ use crate::claim::WorkerIndex;
 use crate::interest::{Destination, InterestChange, InterestSeq, RemoteInterest, SharedMembers};
 use crate::types::{Millis, NodeId, QoS};
 
-/// What the hub is to do. Actions are in order.
+/// An action for the hub. Actions must run in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InterestAction {
-    /// Tell the workers what has changed, for their groups and cached routes; each answers with
+    /// Notify the workers, so that they update their groups and cached routes. Each responds with
     /// [`InterestGossip::applied`].
     ToWorkers {
-        /// Names it in the answers.
+        /// The update number, echoed in the responses.
         update: u64,
-        /// The worker that the change comes from and that is left out.
+        /// The originating worker, which is skipped.
         except: Option<WorkerIndex>,
-        /// What changed, in order.
+        /// The changes, in order.
         changes: Arc<[RemoteInterest]>,
     },
     /// Send to another node.
     ToPeer {
         /// The node.
         node: NodeId,
-        /// What to send.
+        /// The message.
         message: InterestMessage,
     },
-    /// Everyone knows the worker's changes up to this one.
+    /// All workers and peers have applied the worker's changes up to `seq`.
     Confirm {
         /// The worker.
         worker: WorkerIndex,
         /// Its change.
         seq: InterestSeq,
     },
-    /// These peers have not acknowledged in time and count as gone. For the log.
+    /// Log that these peers missed the acknowledgement deadline and are no longer awaited.
     GivenUp {
         /// The peers.
         nodes: Vec<NodeId>,
     },
 }
 
-/// Owns both sides: what this node's workers want and what its peers want.
+/// Tracks the subscription interest of local workers and of peers.
 #[derive(Debug)]
 pub struct InterestGossip {
     outbound: Outbound,
     inbound: Inbound,
     table: Arc<FilterTable>,
-    /// Peers that get every message, because their set is known only in part.
+    /// Peers that receive every message, because their filter set is incomplete.
     unknown: BTreeSet<NodeId>,
     updates: WorkerUpdates,
     destinations: Destinations,
     /// Peers that messages can be sent to.
     linked: BTreeSet<NodeId>,
-    /// Changes of workers that not everyone knows yet, oldest first.
+    /// Local changes not yet acknowledged everywhere, oldest first.
     unconfirmed: VecDeque<Unconfirmed>,
     /// Acknowledgements to peers that wait for this node's workers.
     unacknowledged: VecDeque<(u64, NodeId, InterestMessage)>,
-    /// For a peer whose first set came in parts: the update that brings it to the workers.
+    /// For a peer whose first snapshot had several parts: the worker update that completes it.
     first_sets: BTreeMap<NodeId, u64>,
-    /// Peers whose link has come up, while the workers have only a part of their groups.
+    /// Reconnected peers whose groups the workers have only partly received.
     returning: BTreeMap<NodeId, hearing::Returning>,
     actions: Vec<InterestAction>,
 }
@@ -104,34 +104,34 @@ impl InterestGossip {
         }
     }
 
-    /// Has messages of peers for a group go to the same worker as long as that has connected
-    /// members: the part of this level in the strategy that sticks.
+    /// Enables the node-level part of the sticky strategy: peers' messages for a group go to the
+    /// same worker while it has connected members.
     #[must_use]
     pub const fn with_sticky_groups(mut self, is_sticky: bool) -> Self {
         self.outbound.groups.set_sticky(is_sticky);
         self
     }
 
-    /// The same with other slices, so that a few filters take many steps.
+    /// Overrides the batch size, so that a few filters need many batches.
     #[cfg(test)]
     pub(super) const fn with_slice(mut self, filters: usize) -> Self {
         self.outbound.slice = filters;
         self
     }
 
-    /// The table that the workers route by. It has each change before they are told of it.
+    /// The workers' routing table. It is updated before they are notified.
     #[must_use]
     pub const fn table(&self) -> &Arc<FilterTable> {
         &self.table
     }
 
-    /// Takes what is to be done, in order.
+    /// Drains the pending actions, in order.
     pub fn take_actions(&mut self) -> Vec<InterestAction> {
         std::mem::take(&mut self.actions)
     }
 
-    /// A worker's sessions have changed what they want; without changes all are to answer
-    /// nevertheless, behind what they have sent to the worker.
+    /// Handles a worker's interest changes. An empty list is a barrier: workers and peers
+    /// acknowledge it after the messages that they have already sent to the worker.
     pub fn changed(
         &mut self,
         now: Millis,
@@ -159,19 +159,19 @@ impl InterestGossip {
         self.workers_moved_on();
     }
 
-    /// The link to `node` is up: it is told everything, beginning now and then by [`Self::step`].
-    /// `is_paced` says that it knows [`InterestMessage::Taken`]. False when there is no number left for it.
+    /// Starts sending all filters to a newly connected `node`; [`Self::step`] continues. `is_paced`
+    /// means that it supports [`InterestMessage::Taken`]. Returns false if destination numbers are
+    /// exhausted.
     pub fn link_up(&mut self, node: NodeId, is_paced: bool) -> bool {
         let messages = self.outbound.link_up(node, is_paced);
         self.tell_peer(node, messages);
-        // Without the link, the answers to its parts were lost.
+        // Acknowledgements of its snapshot parts were lost while the link was down.
         self.answer_parts(node);
         self.linked.insert(node);
         self.restore_groups(node)
     }
 
-    /// The link to `node` is down: it is not waited for, and gets nothing that others of a group
-    /// can get.
+    /// Handles a lost link: stops waiting for `node`, and prefers other group members to its own.
     pub fn link_down(&mut self, node: NodeId) {
         self.outbound.link_down(node);
         self.linked.remove(&node);
@@ -187,12 +187,12 @@ impl InterestGossip {
         self.confirm();
     }
 
-    /// `node` has no link to here any more: what it wants is kept for a while.
+    /// Handles the loss of `node`'s inbound link. Its filters remain for a grace period.
     pub fn silent(&mut self, now: Millis, node: NodeId) {
         self.inbound.silent(node, now.plus(GRACE_MILLIS));
     }
 
-    /// A message of `node`.
+    /// Handles a message from `node`.
     pub fn handle(&mut self, node: NodeId, message: InterestMessage) {
         match message {
             InterestMessage::Snapshot {
@@ -242,8 +242,8 @@ impl InterestGossip {
             || !self.returning.is_empty()
     }
 
-    /// Tells one more slice to each peer whose link has room, sweeps one slice of stale filters, and
-    /// gives the workers one slice of a returning peer's groups.
+    /// Sends one batch to each peer whose link has capacity, removes one batch of stale filters,
+    /// and restores one batch of a reconnected peer's groups.
     pub fn step(&mut self, has_room: impl Fn(NodeId) -> bool) {
         let untold: Vec<NodeId> = self.outbound.untold().filter(|node| has_room(*node)).collect();
         for node in untold {
@@ -258,7 +258,7 @@ impl InterestGossip {
         }
     }
 
-    /// When [`Self::handle_timeout`] wants to be called; ask again after each call.
+    /// When to call [`Self::handle_timeout`]. Any call may change it.
     #[must_use]
     pub fn next_timeout(&self) -> Option<Millis> {
         let waits_for_peers = |entry: &&Unconfirmed| !self.outbound.is_known(entry.node_seq);
@@ -266,7 +266,7 @@ impl InterestGossip {
         confirm.into_iter().chain(self.inbound.next_timeout()).min()
     }
 
-    /// Gives up what has been waited for long enough.
+    /// Times out overdue acknowledgements and grace periods.
     pub fn handle_timeout(&mut self, now: Millis) {
         let overdue = self.unconfirmed.iter().rev().find(|entry| entry.deadline <= now);
         if let Some(node_seq) = overdue.map(|entry| entry.node_seq) {
@@ -283,7 +283,7 @@ impl InterestGossip {
             if !self.sweep(node)
                 && let Some(destination) = self.destinations.of(node)
             {
-                // Its groups must not wait for the end of the sweep.
+                // Clear its groups without waiting for the cleanup scan.
                 self.tell_workers(None, [RemoteInterest::Cleared(destination)]);
             }
         }
@@ -295,13 +295,13 @@ impl InterestGossip {
         self.destinations.node(destination)
     }
 
-    /// Whether any session of the worker wants anything.
+    /// Whether the worker has any subscription.
     #[must_use]
     pub const fn has_filters(&self, worker: WorkerIndex) -> bool {
         self.outbound.has_filters(worker)
     }
 
-    /// Whether all that `node` wants is known here, and in every worker's routing table.
+    /// Whether all of `node`'s filters have been received and applied by every worker.
     #[must_use]
     pub fn is_heard(&self, node: NodeId) -> bool {
         self.inbound.complete_epoch(node).is_some()
@@ -309,14 +309,14 @@ impl InterestGossip {
             && !self.unacknowledged.iter().any(|(_, waiting, _)| *waiting == node)
     }
 
-    /// Whether `node` can be reached, and has not told its whole set yet.
+    /// Whether `node` is reachable but has not sent all its filters yet.
     #[must_use]
     pub fn is_awaited(&self, node: NodeId) -> bool {
         self.linked.contains(&node) && self.inbound.complete_epoch(node).is_none()
     }
 
-    /// Whether `node` can be reached and is telling a set that takes several messages, and no earlier set stands in
-    /// meanwhile.
+    /// Whether `node` is reachable and sending a multi-part snapshot, with no earlier filter set to
+    /// use meanwhile.
     #[must_use]
     pub fn is_hearing(&self, node: NodeId) -> bool {
         let applied = self.updates.applied_by_all();
@@ -324,19 +324,18 @@ impl InterestGossip {
             || self.first_sets.get(&node).is_some_and(|at| *at > applied)
     }
 
-    /// The filters that `node` wants, as known here, and of which messages of QoS 0 alone.
+    /// The known filters of `node`, each with its QoS 0-only flag.
     pub fn filters(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, bool)> {
         self.inbound.filters(node)
     }
 
-    /// The groups that `node` has members of, and how many, as known here.
+    /// The known groups of `node`, with their member counts.
     pub fn groups(&self, node: NodeId) -> impl Iterator<Item = (&Arc<str>, SharedMembers)> {
         self.inbound.groups(node, Bound::Unbounded)
     }
 
-    /// The worker for a message that a peer sends for one member of a group, by the member's
-    /// position among those of the node that get messages of this QoS from engines, and the
-    /// position among those of the worker. `None` if this node has no member any more.
+    /// Maps a group member's position on this node to a worker and a position there, counting the
+    /// members that engines serve at this QoS. Returns `None` if this node has no members left.
     pub fn member(&mut self, filter: &str, position: u32, qos: QoS) -> Option<(WorkerIndex, u32)> {
         self.outbound.groups.member(filter, position, qos)
     }
@@ -347,7 +346,7 @@ impl InterestGossip {
         (self.outbound.filter_count(), self.inbound.filter_count())
     }
 
-    /// Enters changes in the table, and tells the workers what they need for their groups and caches.
+    /// Applies changes to the table, and notifies the workers to update their groups and caches.
     fn update_workers(
         &mut self,
         except: Option<WorkerIndex>,
@@ -362,7 +361,7 @@ impl InterestGossip {
         }
         let filters = changes.iter().filter(|change| change.is_of_one_filter()).count();
         if node.is_some_and(|node| self.unknown.contains(&node)) {
-            // Every route leads there already.
+            // Every route already includes this destination.
             changes.retain(|change| !change.is_of_one_filter());
         } else if filters > CHANGES_CHECKED_MAX {
             changes.retain(|change| !change.is_of_one_filter());
@@ -397,7 +396,7 @@ impl InterestGossip {
         self.confirm();
     }
 
-    /// Confirms what everyone knows. A later change never is known before an earlier one.
+    /// Confirms the fully acknowledged changes, which always complete in order.
     fn confirm(&mut self) {
         let applied = self.updates.applied_by_all();
         while let Some(Unconfirmed { worker, seq, .. }) = self

@@ -1,4 +1,4 @@
-//! Applies operations to readers and groups. Deterministic.
+//! Applies operations to stream readers and consumer groups. Deterministic.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::state::work::MESSAGE;
 use crate::state::{Applying, MessageForm, SessionRef};
 use crate::types::{Millis, NodeId, QoS};
 
-/// The event about a message that has used up its tries.
+/// The event topic for a message that has exhausted its delivery attempts.
 const GIVEN_UP_TOPIC: &str = "$events/stream_given_up";
 
 impl Applying<'_> {
@@ -74,7 +74,7 @@ impl Applying<'_> {
         outcome.unwrap_or(NoFeed)
     }
 
-    /// The members of groups at this process, and at the node's earlier ones, are gone.
+    /// Removes the group members of this process and of the node's earlier processes.
     pub(in crate::state) fn dismiss_from_groups(&mut self, node: NodeId, start: u64) {
         self.store.consumers.lock().groups.dismiss(node, start);
         self.store.streams().note_change();
@@ -112,7 +112,7 @@ impl Applying<'_> {
         let readers = reading.readers.get_mut(session.client_id)?;
         let reader = readers.iter_mut().find(|reader| reader.tag.text() == text)?;
         if let Some(to) = to {
-            // A worker that has heard no outcome proposes the same messages again.
+            // A worker that received no outcome proposes the same messages again.
             messages.retain(|(offset, _)| *offset >= reader.position.offset);
             if to.offset > reader.position.offset {
                 reader.position = to;
@@ -133,7 +133,7 @@ impl Applying<'_> {
         )
     }
 
-    /// A stream can wait, so it leaves half of a queue to live messages.
+    /// Streams can wait, so readers leave half of the queue free for live messages.
     fn has_room_for_reader(&mut self, client_id: &str) -> bool {
         self.catch_up(client_id);
         let limits = &self.limits;
@@ -161,7 +161,7 @@ impl Applying<'_> {
         Some(Done)
     }
 
-    /// The state makes this event, so that it is made exactly once.
+    /// The state machine emits this event, so that it occurs exactly once.
     fn emit_given_up(&mut self, selection: &Selection, job: Job) {
         let fields = json!({
             "event": "stream.given_up",

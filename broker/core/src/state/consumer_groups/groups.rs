@@ -1,7 +1,7 @@
-//! The groups of all streams. Pure.
+//! The consumer groups of all streams. Pure.
 //!
-//! As in MQTT, each filter of a share name has a queue of its own. So a member with a narrow filter
-//! takes nothing from those with a wide one.
+//! As in MQTT, each filter under a share name has its own queue. A member with a narrow filter
+//! therefore takes no messages from members with a wider one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,32 +16,32 @@ use crate::state::streams::{Bounds, GroupStart, StreamStore};
 use crate::state::{OperationOutcome, ReplicatedState};
 use crate::types::{Millis, NodeId};
 
-/// The groups of a stream that members have made.
+/// Maximum undeclared groups per stream.
 const GROUPS_MAX: usize = 64;
 
-/// The filters of a group.
+/// Maximum filters per group.
 const QUEUES_MAX: usize = 16;
 
-/// What a client is told at one of these limits.
+/// The error sent to a client that reaches one of these limits.
 pub(crate) const GROUP_LIMITS: &str = "a stream has at most 64 undeclared groups, a group 16 \
     filters, and a filter 1000 members: delete a group that is not needed";
 
-/// How a group is doing.
+/// A consumer group's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupStatus {
     /// Its share name.
     pub name: String,
-    /// Whether the stream declares it. Otherwise a member has made it.
+    /// Whether the stream declares it. Otherwise a member created it.
     pub is_declared: bool,
     /// Connected members.
     pub members: u64,
-    /// Unfinished messages of its slowest filter, with those that were not matched against it yet.
+    /// Unfinished messages of its slowest filter, including those not yet scanned.
     pub lag: u64,
-    /// Messages that members hold.
+    /// Messages leased to members.
     pub in_flight: u64,
-    /// Times that a message was taken back from a member, to be sent again.
+    /// Number of times a message was reclaimed from a member for redelivery.
     pub redelivered: u64,
-    /// Messages that have used up their tries.
+    /// Messages that exhausted their delivery attempts.
     pub given_up: u64,
     /// Messages that retention has removed before they were finished.
     pub missed: u64,
@@ -49,13 +49,13 @@ pub struct GroupStatus {
     pub oldest_offset: Option<u64>,
 }
 
-/// What the state has for a member.
+/// The work assigned to a group member.
 #[derive(Debug)]
 pub(crate) struct Standing {
-    /// Its new leases by number; `None` if it is no member.
+    /// New leases by number; `None` if it is not a member.
     pub(crate) leases: Option<Vec<(u64, Job)>>,
     pub(crate) ack_timeout_millis: u64,
-    /// The epoch and the start of a scan that it should make.
+    /// The epoch and start position of a scan that it should run.
     pub(crate) scan: Option<(u64, Position)>,
 }
 
@@ -64,7 +64,7 @@ struct Group {
     is_declared: bool,
     ack_timeout_millis: u64,
     tries: u32,
-    /// Where a new filter begins, and the number of that beginning.
+    /// The start position for new filters, and its epoch.
     start: Position,
     epoch: u64,
     queues: BTreeMap<Arc<str>, Arc<WorkQueue>>,
@@ -129,7 +129,7 @@ impl Group {
 }
 
 impl Groups {
-    /// Follows the declared streams. A group that stays keeps its position, whatever its start says.
+    /// Synchronises with the declared streams. Existing groups keep their positions.
     pub(in crate::state) fn declare(&mut self, streams: &StreamStore, now: Millis) {
         let mut earlier = std::mem::take(&mut self.streams);
         for spec in streams.specs() {
@@ -161,7 +161,7 @@ impl Groups {
         }
     }
 
-    /// Makes the selection's queue, and with a `start` its group too, and says if a member fits in.
+    /// Creates the queue and, given `start`, its group. Reports whether another member fits.
     pub(super) fn create(&mut self, of: &Selection, start: Option<Position>) -> OperationOutcome {
         let stream =
             self.streams.get_mut(&*of.stream).filter(|it| it.incarnation == of.incarnation);
@@ -190,7 +190,7 @@ impl Groups {
         stream?.groups.get_mut(of.group.as_ref()?)
     }
 
-    /// Changes a queue, and deals what can be dealt then. `change` also gets the group's tries.
+    /// Modifies a queue, then assigns waiting messages. `change` receives the attempt limit.
     pub(super) fn change<T>(
         &mut self,
         of: &Selection,
@@ -203,7 +203,7 @@ impl Groups {
         Some(result)
     }
 
-    /// Filters without a member are forgotten: they would begin at the same place anyway.
+    /// Drops filters without members, which would restart at the same position anyway.
     pub(super) fn rewind(&mut self, stream: &str, name: &str, offset: u64) -> Option<()> {
         let group = self.streams.get_mut(stream)?.groups.get_mut(name)?;
         self.last_epoch += 1;
@@ -223,7 +223,7 @@ impl Groups {
         groups.remove(name).map(|_| OperationOutcome::Done)
     }
 
-    /// The members of this process, and of the node's earlier ones, are gone. No message is to blame.
+    /// Removes the members of this and the node's earlier processes, without counting attempts.
     pub(super) fn dismiss(&mut self, node: NodeId, start: u64) {
         for group in self.streams.values_mut().flat_map(|stream| stream.groups.values_mut()) {
             for queue in group.queues.values_mut() {
@@ -256,7 +256,7 @@ impl ReplicatedState {
         of_stream.groups.iter().map(|(name, group)| group.status(name, bounds)).collect()
     }
 
-    /// What is new for a member behind the lease `after`; `None` if its group is gone.
+    /// A member's new work since lease `after`; `None` if its group no longer exists.
     pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<Standing> {
         let bounds = self.streams().bounds(&of.stream)?;
         let mut reading = self.consumers.lock();

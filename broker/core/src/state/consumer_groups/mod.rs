@@ -1,6 +1,6 @@
-//! The positions of consumer groups and durable sessions in streams. Pure.
+//! The stream positions of consumer groups and durable sessions. Pure.
 //!
-//! Applying never reads a message of a stream. Workers do, and propose what they have found.
+//! The state machine never reads stream messages. Workers read them and propose the results.
 
 mod apply;
 mod groups;
@@ -23,10 +23,10 @@ use super::store::lock;
 use crate::stored::{RangeReader, Sink};
 use crate::types::ClientId;
 
-/// The replicated state of all readers. A clone shares what is large.
+/// The replicated state of all stream consumers. Clones share the large parts.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Reading {
-    /// Apart from the sessions, so that those without a reader pay nothing.
+    /// Stored separately, so that sessions without a reader use no extra memory.
     readers: RedBlackTreeMapSync<ClientId, Vec<ReaderState>>,
     pub(super) groups: groups::Groups,
 }
@@ -53,7 +53,7 @@ impl Reading {
         }
     }
 
-    /// Takes a reader out of its session.
+    /// Removes a reader from its session.
     pub(super) fn close(&mut self, client_id: &str, text: &str) -> Option<ReaderState> {
         let readers = self.readers.get_mut(client_id)?;
         let closed = readers.remove(readers.iter().position(|it| it.tag.text() == text)?);
@@ -78,7 +78,7 @@ impl ConsumerStore {
         self.lock().readers.get(client_id).cloned().unwrap_or_default()
     }
 
-    /// Where one of them stands.
+    /// The position of one reader.
     pub(crate) fn position_of(&self, client_id: &str, text: &str) -> Option<Position> {
         let reading = self.lock();
         let mut readers = reading.readers.get(client_id)?.iter();
@@ -87,7 +87,7 @@ impl ConsumerStore {
 }
 
 impl ReaderState {
-    /// What a list of Subscriptions shows.
+    /// The filter and options shown in subscription lists.
     pub(crate) fn listed(&self) -> (&str, crate::codec::packet::SubscriptionOptions) {
         (self.tag.text(), self.options)
     }

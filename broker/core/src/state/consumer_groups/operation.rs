@@ -1,4 +1,4 @@
-//! What can be done to the readers and groups of streams. Pure data.
+//! Raft operations on stream readers and consumer groups. Pure data.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use crate::session::ReaderTag;
 use crate::state::{MessageForm, SessionRef};
 use crate::types::{NodeId, SubscriptionId};
 
-/// Where a reader goes on.
+/// A reader's position in a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// The next message to look at.
+    /// The offset of the next message to read.
     pub(crate) offset: u64,
-    /// Messages with a lower identifier lie before the start. The index finds only their chunk.
+    /// Messages with a lower ID precede the start position. The index only locates their chunk.
     pub(crate) least_id: u64,
-    /// Messages that retention has taken from the reader, until the next message tells it so.
+    /// Messages lost to retention, to be reported with the reader's next message.
     pub(crate) missed: u64,
 }
 
-/// The part of a stream that a reader or a group's queue takes.
+/// The subset of a stream that a reader or a group's queue consumes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
     pub(crate) stream: Arc<str>,
-    /// Tells the stream from others that had its name.
+    /// Distinguishes the stream from earlier ones with the same name.
     pub(crate) incarnation: u64,
     pub(crate) group: Option<Arc<str>>,
     /// The Topic Filter, after hooks, mount point and rewrites.
@@ -39,12 +39,12 @@ pub struct ReaderState {
     pub(crate) selection: Selection,
     pub(crate) options: SubscriptionOptions,
     pub(crate) id: Option<SubscriptionId>,
-    /// Messages up to this identifier were the past at SUBSCRIBE, and need the right to replay.
+    /// Messages up to this ID predate the SUBSCRIBE, and require replay permission.
     pub(crate) past_id: u64,
     pub(crate) position: Position,
 }
 
-/// A client's time in a group.
+/// Identifies one membership of a client in a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MemberId {
     pub(crate) node: NodeId,
@@ -57,57 +57,57 @@ pub struct MemberId {
 pub enum LeaseEnd {
     /// It is acknowledged, or has expired or was erased.
     Done,
-    /// It was sent, and the client has refused it, has left or took too long. That counts as a try.
+    /// The client rejected the message, disconnected or timed out. Counts as an attempt.
     Failed,
-    /// This member may not or can't have it.
+    /// This member is not authorised or not able to receive it.
     Passed,
     /// Retention has removed it.
     Missed,
 }
 
-/// What a worker has found for a group's queue in a stretch of the stream.
+/// The result of a worker's scan of a stream range for a group's queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scan {
     /// The queue's epoch when the scan began. A rewind makes the scan void.
     pub(crate) epoch: u64,
-    /// Retention has removed what lies before this offset.
+    /// Retention has removed the messages before this offset.
     pub(crate) first: u64,
-    /// Where the stretch begins. The queue has missed what it has not seen before that.
+    /// The start of the range. Unscanned earlier messages count as missed.
     pub(crate) from: u64,
     /// The offset and the identifier of each matching message.
     pub(crate) found: Vec<(u64, u64)>,
-    /// The offset behind the stretch.
+    /// The end of the range, exclusive.
     pub(crate) to: u64,
 }
 
-/// What a member has done. A repetition changes nothing.
+/// A member's progress report. Idempotent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub(crate) selection: Selection,
     pub(crate) member: MemberId,
     /// By the number of the lease.
     pub(crate) ends: Vec<(u64, LeaseEnd)>,
-    /// The member leaves. Its other leases were not sent, and cost no try.
+    /// The member is leaving. Its other leases were not sent, and do not count as attempts.
     pub(crate) is_last: bool,
 }
 
-/// A change of readers or groups. A form is never changed; new ones are added at the end. The outcome
-/// is `NoFeed` if the stream, group or reader does not exist.
+/// An operation on readers or groups. Persisted: never change a variant, and only append new ones.
+/// The outcome is `NoFeed` if the stream, group or reader does not exist.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ReadingOperation<'a> {
-    /// Nothing. A node that has applied it knows all that was committed before.
+    /// A read barrier: a node that has applied it has applied all earlier commits.
     Look,
-    /// A durable session gains a reader, or has its terms replaced.
+    /// Adds a reader to a durable session, or replaces its options.
     Open {
         /// The session.
         #[serde(borrow)]
         session: SessionRef<'a>,
         /// The reader.
         reader: Cow<'a, ReaderState>,
-        /// Whether a stored position stays.
+        /// Whether to resume from a stored position.
         goes_on: bool,
     },
-    /// A durable session loses a reader.
+    /// Removes a reader from a durable session.
     Close {
         /// The session.
         #[serde(borrow)]
@@ -115,8 +115,8 @@ pub enum ReadingOperation<'a> {
         /// The reader's whole Topic Filter.
         text: &'a str,
     },
-    /// Messages enter a session's queue, and its reader moves behind them. Those that it has passed
-    /// already are left out. The outcome is `Full` if the queue has no room for them.
+    /// Enqueues messages for a session and advances its reader, skipping messages already read. The
+    /// outcome is `Full` if they do not fit in the queue.
     Fill {
         /// The session.
         #[serde(borrow)]
@@ -128,27 +128,27 @@ pub enum ReadingOperation<'a> {
         /// The position after all of them. A member of a group has none.
         to: Option<Position>,
     },
-    /// Makes a group and its queue, unless they exist. The outcome is `Full` at a limit.
+    /// Creates a group and its queue if absent. The outcome is `Full` at a limit.
     Create {
         /// The queue.
         selection: Selection,
         /// Where a new group starts.
         start: Position,
     },
-    /// A member enters a queue, or has other rights now. The outcome is `Full` at a limit.
+    /// A member joins a queue, or rejoins after an ACL change. The outcome is `Full` at a limit.
     Join {
         /// The queue.
         selection: Selection,
         /// The member.
         member: MemberId,
-        /// The most leases that it holds.
+        /// Its maximum number of leases.
         window: u16,
     },
-    /// A queue gets more messages.
+    /// Adds scan results to a queue.
     Supply(Selection, Scan),
-    /// Leases end.
+    /// Ends a member's leases.
     Report(Cow<'a, Report>),
-    /// A group starts anew, and forgets what is unfinished.
+    /// Resets a group's position, discarding unfinished work.
     Rewind {
         /// The stream's name.
         stream: &'a str,
@@ -157,7 +157,7 @@ pub enum ReadingOperation<'a> {
         /// Its next message.
         offset: u64,
     },
-    /// A group ends. The outcome is `Stale` if its stream declares it.
+    /// Deletes a group. The outcome is `Stale` if its stream declares it.
     DeleteGroup {
         /// The stream's name.
         stream: &'a str,

@@ -1,7 +1,7 @@
-//! Deals the messages of one filter among a group's members. Pure.
+//! Distributes one filter's messages among a consumer group's members. Pure.
 //!
-//! The queue knows offsets and no topics: workers scan the stream, and say which messages match. A
-//! message that has failed is dealt alone, so its further failures are its own.
+//! The queue stores offsets, not topics: workers scan the stream and report the matches. A failed
+//! message is retried on its own, so further failures are attributable to it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::{LeaseEnd, MemberId, Position, Scan};
 use crate::types::NodeId;
 
-/// Members of one queue. A further one is refused.
+/// Maximum members per queue. Further members are rejected.
 pub(super) const MEMBERS_MAX: usize = 1_000;
 
-/// A queue asks for more while fewer messages wait, and gets at most so many at once.
+/// The refill threshold of a queue, and the maximum messages per refill.
 pub(crate) const SUPPLY: usize = 512;
 
-/// With so many messages that no member may have, a queue takes no further ones.
+/// A queue stops refilling once it has this many messages that no member may receive.
 const PARKED_MAX: usize = 10_000;
 
 /// A message that is not finished.
@@ -27,7 +27,7 @@ pub(crate) struct Job {
     pub(crate) id: u64,
     /// Deliveries that have failed.
     pub(crate) failures: u32,
-    /// After a member has passed it on: all members up to this rank have done so.
+    /// Set once a member skips it: all members up to this rank have skipped it.
     passed: Option<u64>,
 }
 
@@ -43,7 +43,7 @@ struct Member {
     is_failing: bool,
 }
 
-/// What became of a group's messages.
+/// A group's delivery counters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Tally {
     pub(super) redelivered: u64,
@@ -58,10 +58,10 @@ pub(super) struct WorkQueue {
     pub(super) next: Position,
     /// By offset.
     waiting: BTreeMap<u64, Job>,
-    /// What all members have passed on. It waits for another member.
+    /// Messages that all members have skipped. They wait for a new member.
     parked: BTreeMap<u64, Job>,
     members: BTreeMap<MemberId, Member>,
-    /// Who was dealt a message last.
+    /// The member that was last assigned a message.
     turn: Option<MemberId>,
     /// The last number of a lease or a rank.
     number: u64,
@@ -86,7 +86,7 @@ impl WorkQueue {
         true
     }
 
-    /// Takes a member's leases back without counting a try, and returns their number.
+    /// Reclaims a member's leases without counting an attempt, and returns how many.
     pub(super) fn leave(&mut self, id: MemberId) -> u64 {
         let leases = self.members.remove(&id).unwrap_or_default().leases;
         self.waiting.extend(leases.values().map(|job| (job.offset, *job)));
@@ -102,14 +102,14 @@ impl WorkQueue {
             tally.missed += std::mem::replace(jobs, kept).len() as u64;
         }
         tally.missed += scan.from.saturating_sub(self.next.offset);
-        // Several brokers scan the same stretch.
+        // Several brokers scan the same range.
         for &(offset, id) in scan.found.iter().filter(|(offset, _)| *offset >= self.next.offset) {
             self.waiting.insert(offset, Job { offset, id, failures: 0, passed: None });
         }
         self.next.offset = self.next.offset.max(scan.to);
     }
 
-    /// Ends a lease. Returns its message if that is given up.
+    /// Ends a lease. Returns the message if it has exhausted its attempts.
     pub(super) fn end(
         &mut self,
         id: MemberId,
@@ -123,8 +123,8 @@ impl WorkQueue {
             LeaseEnd::Done => member.is_failing = false,
             LeaseEnd::Missed => tally.missed += 1,
             LeaseEnd::Passed => {
-                // The first to pass it on was chosen by turn, so those before it were not asked. A
-                // rank above the lease is newer than the answer.
+                // The first member to skip it was chosen round-robin, so lower ranks were not
+                // tried. A rank above the lease number is newer than this report.
                 let rank = Some(member.rank).filter(|rank| *rank < lease);
                 job.passed = Some(job.passed.map_or(0, |before| rank.unwrap_or(before)));
                 self.waiting.insert(job.offset, job);
@@ -142,7 +142,7 @@ impl WorkQueue {
         None
     }
 
-    /// Leases waiting messages, the oldest first, until one finds no member with room.
+    /// Leases waiting messages, oldest first, until no member has capacity for the next.
     pub(super) fn deal(&mut self, tries: u32) {
         let goes_alone = |job: &Job| job.failures > 0 || tries == 1;
         while let Some(&job) = self.waiting.values().next() {
@@ -162,7 +162,7 @@ impl WorkQueue {
                 };
                 Some(next).filter(has_room)
             } else {
-                // Members that hang must not use up the tries.
+                // Stalled members must not exhaust a message's attempts.
                 let is_choosy = job.failures > 0 && self.members.values().any(|it| !it.is_failing);
                 self.in_turn().filter(|(_, it)| !(is_choosy && it.is_failing)).find(has_room)
             };
@@ -178,8 +178,8 @@ impl WorkQueue {
         later.chain(&self.members).take(self.members.len())
     }
 
-    /// Whether this member should scan for more. One on each broker does, so that a dead broker holds
-    /// up no other. `first` is the stream's oldest message.
+    /// Whether this member should scan for more. One member per broker scans, so that a failed
+    /// broker stalls no other. `first` is the stream's oldest offset.
     pub(super) fn wants_scan(&self, id: MemberId, first: u64) -> bool {
         let before = self.members.range(..id).next_back();
         before.is_none_or(|(other, _)| other.node != id.node)
@@ -187,7 +187,7 @@ impl WorkQueue {
             && (self.parked.len() < PARKED_MAX || self.parked.range(..first).next().is_some())
     }
 
-    /// A member's leases behind this number; `None` if it is no member.
+    /// A member's leases numbered above `after`; `None` if it is not a member.
     pub(super) fn leases(&self, id: MemberId, after: u64) -> Option<Vec<(u64, Job)>> {
         let leases = self.members.get(&id)?.leases.range(after + 1..);
         Some(leases.map(|(number, job)| (*number, *job)).collect())

@@ -1,6 +1,7 @@
-//! The topics that the records of schemas and extensions name. Pure and deterministic.
+//! The topics that schemas and extensions apply to. Pure and deterministic.
 //!
-//! The state reads only the filters of a record. They mean the same to every version, unlike a definition.
+//! The state machine reads only a record's filters. Unlike its definition, they mean the same in
+//! every broker version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::topic::{FilterTrie, TopicFilter};
 
-/// A Sparkplug schema guards these topics without naming them.
+/// Topics that a Sparkplug schema covers implicitly.
 const CERTIFICATES: &str = "$sparkplug/#";
 
 /// The part of a schema's record that the state reads.
@@ -59,7 +60,7 @@ impl Kind for Extension {
     }
 }
 
-/// The filters of a record; `None` if they mean all topics, or if nobody can tell.
+/// A record's filters; `None` if they cover all topics or cannot be determined.
 fn filters_of(record: &Opaque) -> Option<Vec<String>> {
     match record.read() {
         Some(Extension { module, .. }) if !module.hooks.iter().any(|it| it == "publish") => {
@@ -70,7 +71,7 @@ fn filters_of(record: &Opaque) -> Option<Vec<String>> {
     }
 }
 
-/// The filters of all of them. It follows from the records alone, so no snapshot holds it.
+/// The filters of all schemas and extensions. Derived from the records, so not in snapshots.
 #[derive(Debug, Default)]
 pub(in crate::state) struct Coverage {
     /// The records that `filters` is made of, with their topics.
@@ -108,7 +109,7 @@ impl Coverage {
         }
     }
 
-    /// Whether the gate may have a word about messages to the topic.
+    /// Whether messages on this topic may need validation.
     pub(super) fn covers(&self, topic: &str) -> bool {
         let mut is_covered = false;
         if let Some(filters) = &self.filters {

@@ -1,5 +1,4 @@
-//! Messages to `$delayed/…` of QoS 1 and 2, kept until their time has come, and due messages that wait
-//! for a verdict. Pure.
+//! Replicated QoS 1 and 2 `$delayed/…` messages, and due messages that await validation. Pure.
 
 pub(super) mod coverage;
 pub(super) mod validation;
@@ -20,16 +19,16 @@ use crate::sorted::Sorted;
 use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis};
 
-/// Most bytes that wait for a verdict. Further wills are dropped, and delayed messages go on waiting.
+/// Maximum bytes awaiting validation. Beyond it, wills are dropped and delayed messages wait.
 const UNJUDGED_BYTES_MAX: u64 = 256 << 20;
 
-/// What such a message counts beside its own bytes.
+/// Overhead per message that awaits validation.
 const UNJUDGED_BYTES: u64 = 128;
 
 /// Messages that one batch of an erasure drops.
 const ERASED_AT_ONCE: usize = 2_048;
 
-/// A message that is kept.
+/// A stored will or delayed message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Held {
     /// Under its real topic.
@@ -48,7 +47,7 @@ impl Held {
     }
 }
 
-/// All of them, by their time and in their order.
+/// All delayed messages, ordered by due time and arrival.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Delayed {
     messages: Sorted<(DelayedKey, Arc<Held>)>,
@@ -60,7 +59,7 @@ pub(super) struct Delayed {
 }
 
 impl Delayed {
-    /// When the first of them is due.
+    /// The earliest due time.
     pub(super) fn next(&self) -> Option<Millis> {
         self.messages.first().map(|((at, _), _)| *at).filter(|_| self.takes_unjudged())
     }
@@ -75,12 +74,12 @@ impl Delayed {
     }
 
     fn has_room(&self, bytes: u64, limits: DelayLimits) -> bool {
-        // Otherwise due messages would pile up while no verdicts come.
+        // Otherwise due messages would accumulate while validation is stalled.
         ((self.messages.len() + self.unjudged.len()) as u64) < limits.messages_max
             && (self.bytes + self.unjudged_bytes).saturating_add(bytes) <= limits.bytes_max
     }
 
-    /// So many messages at most, from `first` on.
+    /// A limited number of messages, starting at `first`.
     pub(super) fn starting_at(
         &self,
         first: DelayedKey,
@@ -116,7 +115,7 @@ impl Delayed {
         &self.unjudged
     }
 
-    /// False if there is no room.
+    /// Returns false if the limit is reached.
     pub(super) fn add_unjudged(&mut self, held: Held) -> bool {
         let has_room = self.takes_unjudged();
         if has_room {
@@ -136,13 +135,13 @@ impl Delayed {
         self.messages.iter().filter(|(_, held)| held.is_of(person)).map(|(key, _)| *key).collect()
     }
 
-    /// What a snapshot has of them: time, number, message.
+    /// The snapshot entries: due time, number and message.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u64, &Held)> {
         let unjudged = self.unjudged.iter().map(|(number, held)| (Millis::NEVER, *number, &**held));
         self.messages.iter().map(|((at, number), held)| (*at, *number, &**held)).chain(unjudged)
     }
 
-    /// The number of the last one.
+    /// The latest message number.
     pub(super) const fn last(&self) -> u64 {
         self.last
     }
@@ -164,8 +163,8 @@ impl ReplicatedState {
         self.control().delayed.messages.value(&key).map(|held| Arc::clone(&held.message))
     }
 
-    /// Batches of encoded operations that drop a user's delayed messages, to be proposed before
-    /// [`Operation::Forget`]. It looks at all of them, without a lock.
+    /// Batches of encoded operations that drop a user's delayed messages, to propose before
+    /// [`Operation::Forget`]. Scans all delayed messages without a lock.
     #[must_use]
     pub fn delayed_erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
         if !self.has_feature(Feature::SingleRemovals) {
@@ -182,7 +181,7 @@ impl ReplicatedState {
         delayed.keys_of(person).chunks(ERASED_AT_ONCE).map(encode).collect()
     }
 
-    /// Whether one more message, of so many bytes, could be kept.
+    /// Whether another delayed message of this size fits.
     pub(crate) fn may_delay(&self, bytes: u64, limits: DelayLimits) -> bool {
         self.control().delayed.has_room(bytes, limits)
     }
@@ -193,8 +192,8 @@ impl Applying<'_> {
         self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
     }
 
-    /// Drops a user's messages. Among very many, [`ReplicatedState::delayed_erasures`] has found those
-    /// that are not due.
+    /// Drops a user's messages. In a very large store, [`ReplicatedState::delayed_erasures`] has
+    /// already handled those that are not due.
     pub(super) fn forget_delayed(&mut self, person: &PersonRequest) {
         let all = &mut self.control.delayed;
         if all.totals().0 <= self.store.at_once || !self.store.has_feature(Feature::BoundedSearches)
@@ -206,7 +205,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Keeps a message until its time has come.
+    /// Stores a message until it is due.
     pub(super) fn delay(&mut self, form: DelayForm<'_>) -> OperationOutcome {
         let DelayForm { publisher, client_id, username, seconds, limits, message } = form;
         if let Some(outcome) = self.check_publisher(publisher.as_ref()) {
@@ -227,8 +226,7 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// Publishes messages that are due, at most so many and until the work reaches `end`. Gives
-    /// their number.
+    /// Publishes up to `count_max` due messages, until the work reaches `end`. Returns the count.
     pub(super) fn publish_delayed(&mut self, count_max: u32, end: u64) -> u32 {
         let mut count = 0;
         while count < count_max && self.control.work.total < end {

@@ -1,7 +1,7 @@
-//! Wills and delayed messages that are due, and wait for the verdict of a schema. Pure.
+//! Wills and delayed messages that are due and await validation. Pure.
 //!
-//! Applying an entry can't run a schema, because two versions might judge differently. So the state keeps
-//! such a message until a broker proposes the verdict. One entry then removes and publishes it.
+//! The state machine cannot run schemas, because broker versions might disagree. It stores the
+//! message until a broker proposes the result. One entry then removes and publishes it.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -13,20 +13,20 @@ use crate::router::Message;
 use crate::state::{Applying, MessageForm, OperationOutcome, ReplicatedState, lock};
 use crate::types::Millis;
 
-/// A due message that waits for its verdict.
+/// A will or delayed message that awaits validation.
 #[derive(Debug, Clone)]
 pub struct Unjudged {
-    /// Names it in [`Operation::Judged`](crate::state::Operation::Judged). Numbers rise.
+    /// Its increasing ID, for [`Operation::Judged`](crate::state::Operation::Judged).
     pub number: u64,
-    /// Whose it is.
+    /// Origin metadata.
     pub stamp: Stamp,
-    /// The message. Its publisher had the right when it fell due.
+    /// The message. Its publisher was authorised when it became due.
     pub message: Arc<Message>,
 }
 
 impl ReplicatedState {
-    /// The oldest messages that wait for a verdict, up to the one that reaches a limit. If there is none,
-    /// `waker` is woken when one comes.
+    /// The oldest messages that await validation, up to the one that reaches a limit. If there are
+    /// none, `waker` is woken when one arrives.
     #[must_use]
     pub fn unjudged(
         &self,
@@ -47,7 +47,7 @@ impl ReplicatedState {
         found
     }
 
-    /// The numbers of the oldest and the newest message that wait for a verdict.
+    /// The numbers of the oldest and newest messages that await validation.
     #[must_use]
     pub fn unjudged_numbers(&self) -> Option<(u64, u64)> {
         let control = self.control();
@@ -57,7 +57,7 @@ impl ReplicatedState {
 }
 
 impl Applying<'_> {
-    /// Whether a due message on this topic needs a verdict.
+    /// Whether a will or delayed message on this topic needs validation.
     pub(in crate::state) fn needs_verdict(&mut self, topic: &str) -> bool {
         if !self.store.has_feature(Feature::Verdicts) {
             return false;

@@ -1,4 +1,4 @@
-//! Due messages on the topics of schemas.
+//! Tests for the validation of wills and delayed messages.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -45,7 +45,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Gives a message to the streams and feeds that match its topic. False if none keeps it.
+    /// Offers a message to the matching streams and feeds. Returns false if none stores it.
     pub(in crate::state) fn offer(
         &mut self,
         topic: &str,
@@ -65,7 +65,7 @@ impl Applying<'_> {
         (!positions.is_empty() && self.enqueue(&positions, message, stamp)) || is_stored
     }
 
-    /// Ends the memberships of processes that have gone.
+    /// Removes the feed members of terminated processes.
     pub(in crate::state) fn dismiss_members(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
         let is_gone = |&Member { node, start, .. }: &Member| {
             is_gone(&SessionHolder { node, start, worker: 0 })
@@ -154,7 +154,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Numbers a message, and stores it once for all these feeds. False if none keeps it.
+    /// Numbers a message and stores it once for these feeds. Returns false if none accepts it.
     fn enqueue(&mut self, positions: &[usize], message: MessageForm<'_>, mut stamp: Stamp) -> bool {
         let mut state = self.store.feeds().state();
         let (number, node) = (state.next_number(self.now), self.origin.node);

@@ -1,4 +1,4 @@
-//! Feeds in the state machine.
+//! Tests for feeds in the state machine.
 
 use std::borrow::Cow;
 use std::task::Waker;

@@ -1,6 +1,6 @@
-//! A message with its stamp, as a feed stores it: the stamp as postcard, then the frame. Pure.
+//! The storage format of a feed message: the stamp as postcard, then the frame. Pure.
 //!
-//! Files treat both as one frame, so the stamp leaves memory with its message.
+//! Storage treats both as one frame, so the stamp is spilled to disk with its message.
 
 use std::io;
 
@@ -9,13 +9,13 @@ use crate::router::Message;
 use crate::state::MessageForm;
 use crate::stored::{MessageLost, StoredMessage};
 
-/// `None` if the stamp can't be encoded, which no stamp causes.
+/// Returns `None` if the stamp cannot be encoded, which never occurs in practice.
 pub(crate) fn seal(stamp: &Stamp, message: MessageForm<'_>) -> Option<Message> {
     let stamp = postcard::to_extend(stamp, Vec::with_capacity(128)).ok()?;
     Some(message.behind(&stamp))
 }
 
-/// Reads what [`seal`] made, from its file if it is in one.
+/// Decodes the output of [`seal`], reading it from disk if necessary.
 pub(crate) fn open(number: u64, stored: &StoredMessage) -> Result<Queued, MessageLost> {
     let sealed = stored.load()?;
     let (stamp, frame) = postcard::take_from_bytes(sealed.frame()).map_err(|error| {

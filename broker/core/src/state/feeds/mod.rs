@@ -27,8 +27,8 @@ use crate::router::Message;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, NodeId};
 
-/// Messages are numbered from the time in microseconds. So a cluster that starts again from a backup
-/// or from nothing reuses no number.
+/// Message numbers derive from the time in microseconds, so a restored or recreated cluster reuses
+/// none.
 pub(crate) const NUMBERS_PER_MILLI: u64 = 1_000;
 
 /// The replicated part of all feeds.
@@ -114,7 +114,7 @@ impl FeedStore {
         is_wanted
     }
 
-    /// The feeds that want a client's message, and whether each has room for it. Nothing is queued.
+    /// Dry run: the feeds that match a client's message, and whether each has capacity.
     #[must_use]
     pub fn try_offer(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
         let (topic, mut positions) = (message.topic(), Vec::new());
@@ -140,8 +140,8 @@ impl FeedStore {
         positions.into_iter().filter(|position| index.names[*position].starts_with(prefix)).count()
     }
 
-    /// A random number that tells this cluster from others in a ring of bridges. It is the identifier
-    /// of the node that declared the first feed, and 0 before that.
+    /// A random ID that identifies this cluster in a ring of bridges: the ID of the node that
+    /// declared the first feed, or 0 before that.
     #[must_use]
     pub fn site(&self) -> u64 {
         self.state().site
@@ -153,7 +153,7 @@ impl FeedStore {
         self.state().feeds.iter().map(|feed| feed.head.spec.clone()).collect()
     }
 
-    /// How far a feed is behind; `None` if it does not exist.
+    /// A feed's backlog; `None` if it does not exist.
     #[must_use]
     pub fn lag(&self, name: &str) -> Option<FeedLag> {
         self.state().get_mut(name).map(|feed| FeedLag {
@@ -183,7 +183,7 @@ impl FeedStore {
         lock(&self.state)
     }
 
-    /// Replaces everything by a snapshot's.
+    /// Installs a snapshot's feeds, and returns the previous state.
     pub(crate) fn replace(&self, state: FeedsState) -> FeedsState {
         self.index(&state);
         let mut earlier = std::mem::replace(&mut *self.state(), state);

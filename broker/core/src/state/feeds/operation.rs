@@ -1,4 +1,4 @@
-//! What can be done to feeds. Pure data.
+//! Raft operations on feeds. Pure data.
 
 use std::borrow::Cow;
 
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::feed::{FeedPlace, FeedSpec, Stamp};
 use crate::state::MessageForm;
 
-/// A change of feeds. A form is never changed; new ones are added at the end. The outcome is `NoFeed`
-/// if the named feed does not exist.
+/// An operation on feeds. Persisted: never change a variant, and only append new ones. The outcome
+/// is `NoFeed` if the feed does not exist.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum FeedOperation<'a> {
-    /// Replaces the set of feeds. A feed that stays keeps its queue and its members.
+    /// Replaces the set of feeds. Remaining feeds keep their queues and members.
     Declare {
-        /// The serial of the records behind the set. An older one than the last changes nothing.
+        /// The serial of the source records. A declaration with an older serial is ignored.
         serial: u64,
         /// All feeds.
         feeds: Vec<FeedSpec>,
@@ -24,23 +24,23 @@ pub enum FeedOperation<'a> {
         /// The feed's name.
         feed: &'a str,
     },
-    /// A member leaves its messages to the first of the others.
+    /// Removes a member, and reassigns its messages to the first remaining one.
     Leave {
         /// The feed's name.
         feed: &'a str,
-        /// The member, as the outcome of `Join` named it.
+        /// The attachment ID returned by `Join`.
         attachment: u64,
     },
-    /// Messages leave the queue. Numbers are never reused, so a late repetition does no harm.
+    /// Removes messages from the queue. Numbers are never reused, so late retries are harmless.
     Remove {
         /// The feed's name.
         feed: &'a str,
         /// The numbers of the messages.
         numbers: Cow<'a, [u64]>,
     },
-    /// A message or an event for the matching feeds, and for nobody else.
+    /// Offers a message or event to the matching feeds only.
     Offer {
-        /// Where it comes from.
+        /// Origin metadata.
         stamp: Stamp,
         /// The message.
         message: MessageForm<'a>,
@@ -49,12 +49,12 @@ pub enum FeedOperation<'a> {
     Publish {
         /// The only feed that gets it. `None`: all matching subscribers and feeds.
         feed: Option<&'a str>,
-        /// Where it comes from.
+        /// Origin metadata.
         stamp: Cow<'a, Stamp>,
         /// The message.
         message: MessageForm<'a>,
     },
-    /// A retained message for a new filter. It is left out if another one has replaced it.
+    /// Enqueues a retained message for a new filter, unless it has since been replaced.
     Retained {
         /// The feed's name.
         feed: &'a str,
@@ -68,27 +68,27 @@ pub enum FeedOperation<'a> {
         /// The filter.
         filter: &'a str,
     },
-    /// Messages of a stream join the queue. The outcome is `Stale` if the feed has filters, or stands at
-    /// another place. Since feature level 8.
+    /// Enqueues messages from a stream. The outcome is `Stale` if the feed has filters or is at a
+    /// different position. Since feature level 8.
     Fill {
         /// The feed's name.
         feed: &'a str,
-        /// The messages and the move.
+        /// The messages and the position change.
         #[serde(borrow)]
         fill: Box<FeedFill<'a>>,
     },
 }
 
-/// A window of a stream, with the move of the feed's place over it.
+/// A range of stream messages, and the feed's positions before and after it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FeedFill<'a> {
-    /// The place that the proposer has seen.
+    /// The position that the proposer observed.
     pub from: Option<FeedPlace>,
-    /// The new place.
+    /// The new position.
     pub to: FeedPlace,
     /// Messages between the two that retention has removed. They count as dropped.
     pub missed: u64,
-    /// Those that the feed wants. Its limits drop none of them: the proposer waits for room.
+    /// The matching messages. Limits drop none of them: the proposer waits for capacity.
     #[serde(borrow)]
     pub messages: Vec<(Stamp, MessageForm<'a>)>,
 }

@@ -1,8 +1,8 @@
-//! One feed: its queue, its limits, and which member has which message. Pure.
+//! One feed's queue, limits and assignment of messages to members. Pure.
 //!
-//! A message belongs to the member on the broker that received it. Without such a member, and in an
-//! ordered feed, it belongs to the first member. Members join at the end, so a new member takes no
-//! message away from another.
+//! A message is assigned to the member on the broker that received it. Without such a member, or in
+//! an ordered feed, it is assigned to the first member. New members join at the end, so they take
+//! no messages from existing ones.
 
 use std::task::Waker;
 
@@ -13,7 +13,7 @@ use crate::sorted::Sorted;
 use crate::stored::StoredMessage;
 use crate::types::NodeId;
 
-/// The lane of messages that were given to no particular member. No attachment has this number.
+/// The lane of unassigned messages. No attachment has this ID.
 pub(crate) const COMMON_LANE: u64 = 0;
 
 #[derive(Debug, Clone, Default)]
@@ -25,13 +25,13 @@ pub(crate) struct Feed {
     pub(crate) place: Option<FeedPlace>,
 }
 
-/// A feed without its messages. Snapshots hold this form.
+/// A feed's metadata. Persisted in snapshots.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) spec: FeedSpec,
     /// In the order of joining; one for each node at most.
     pub(crate) members: Vec<Member>,
-    /// Rises whenever messages may have moved to another member.
+    /// Incremented whenever messages may have been reassigned.
     pub(crate) moves: u64,
     pub(crate) dropped: u64,
     /// Filters that still wait for their retained messages.
@@ -69,7 +69,7 @@ impl Feed {
         self.items.behind(&|item| item.number <= number)
     }
 
-    /// Takes a new declaration. Lower limits take effect with the next message.
+    /// Applies a new declaration. Lower limits take effect with the next message.
     pub(crate) fn redeclare(&mut self, spec: FeedSpec) {
         self.place.take_if(|_| !spec.filters.is_empty());
         let head = &mut self.head;
@@ -115,7 +115,7 @@ impl Feed {
             && (self.items.len() as u64 >= messages_max || self.bytes + bytes > bytes_max)
     }
 
-    /// Whether it keeps a message of so many bytes, if need be in place of older ones. One oversized
+    /// Whether a message of this size is accepted, possibly by evicting older ones. One oversized
     /// message must not empty the whole queue.
     pub(crate) fn takes(&self, bytes: u64) -> bool {
         let FeedSpec { bytes_max, when_full, .. } = self.head.spec;
@@ -135,7 +135,7 @@ impl Feed {
         true
     }
 
-    /// Adds a message, whatever the limits say.
+    /// Adds a message, ignoring the limits.
     pub(crate) fn insert(&mut self, number: u64, lane: u64, message: StoredMessage) {
         self.bytes += message.bytes() as u64;
         self.items.push(Item { number, lane, message });

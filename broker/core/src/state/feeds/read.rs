@@ -1,6 +1,6 @@
-//! Reads feeds: for members, for administrators, and for the search for a user's data. Pure.
+//! Read access to feeds, for members, the admin API and personal data searches. Pure.
 //!
-//! Messages are chosen under the lock, and loaded from their files without it.
+//! Messages are selected under the lock, and loaded from disk after releasing it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,27 +14,27 @@ use crate::person::{STEP_WORK, has_topic};
 use crate::state::{Operation, QueueSearch, SHARDS};
 use crate::stored::{MessageLost, StoredMessage};
 
-/// Messages that a member looks at before it releases the lock for a moment.
+/// Messages that a member scans before briefly releasing the lock.
 const SCAN_MAX: usize = 4_096;
 
-/// A look into a queue stops at the message that reaches this size.
+/// A peek stops at the message that reaches this size.
 const PEEK_BYTES: usize = 4 << 20;
 
-/// A member's place in its feed.
+/// A member's role in its feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It has all messages that no other member has.
+    /// The first member, which receives all unassigned messages.
     First,
     /// Another member joined earlier.
     Later,
-    /// It is a member no longer.
+    /// No longer a member.
     Gone,
 }
 
 /// How far a member has read.
 #[derive(Debug, Default)]
 pub struct FeedCursor {
-    /// The last number that it looked at, since the feed had this count of moves.
+    /// The last message number scanned, valid while the feed's `moves` count is unchanged.
     after: u64,
     moves: u64,
     /// The last number that it read in each lane. Lanes move as a whole.
@@ -66,7 +66,7 @@ impl Chosen {
 }
 
 impl FeedStore {
-    /// A member's place. `waker` is woken once, when that may have changed or a message has come.
+    /// A member's role. `waker` is woken once, when it may have changed or a message arrives.
     #[must_use]
     pub fn watch(&self, name: &str, attachment: u64, waker: &Waker) -> Standing {
         let mut state = self.state();
@@ -110,7 +110,7 @@ impl FeedStore {
         Ok(found.filter(|queued| queued.number > after))
     }
 
-    /// Looks at a part of the queue. Returns whether to go on.
+    /// Scans part of the queue. Returns whether to continue.
     fn scan(
         &self,
         name: &str,
@@ -165,7 +165,7 @@ impl FeedStore {
         chosen.load()
     }
 
-    /// How far the feed has been filled from a stream.
+    /// The feed's read position in its stream.
     #[must_use]
     pub fn place(&self, name: &str) -> Option<FeedPlace> {
         self.state().get_mut(name)?.place.clone()
@@ -177,7 +177,7 @@ impl FeedStore {
         self.state().get_mut(name).map(|feed| feed.head.new_filters.clone()).unwrap_or_default()
     }
 
-    /// One step of the search for messages from a user or to its topics. It follows the last shard.
+    /// One batch of the search for messages from a user or on its topics. Runs after the shards.
     pub(crate) fn search(
         &self,
         person: &PersonRequest,

@@ -1,8 +1,8 @@
-//! The age of the oldest queued message, found by sampling. Pure.
+//! Estimates the age of the oldest queued message by sampling. Pure.
 //!
-//! Messages carry no time of arrival. Each sample notes where a queue ends instead: while a message
-//! from before that end is left, it is at least as old as the sample. So ages are lower bounds,
-//! and a message costs nothing.
+//! Messages have no arrival time. Instead, each sample records the end of each queue: a message
+//! before that mark is at least as old as the sample. Ages are therefore lower bounds, with no cost
+//! per message.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,12 +15,12 @@ use crate::state::{ReplicatedState, SHARDS, SessionKey};
 /// and the marks of a queue to the logarithm of its age.
 const MARKS_PER_AGE: u32 = 4;
 
-/// The longest waits of queued messages, each counted since its client last came or left.
+/// The maximum ages of queued messages, counted since the last connect or disconnect.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OldestQueued {
     /// Among sessions whose client is connected.
     pub connected: Duration,
-    /// Among sessions whose client is away.
+    /// Among offline sessions.
     pub away: Duration,
 }
 
@@ -48,8 +48,8 @@ struct Mark {
 }
 
 impl QueueAges {
-    /// Takes a sample at `now`, the time since any fixed moment. It reads each session once and no
-    /// message, in short steps.
+    /// Takes a sample at monotonic time `now`. Reads each session once, in batches, and no
+    /// messages.
     pub fn sample(&mut self, store: &ReplicatedState, now: Duration) -> OldestQueued {
         let mut oldest = OldestQueued::default();
         let mut earlier = std::mem::take(&mut self.shards);
@@ -101,7 +101,7 @@ impl History {
         self.marks.retain(|mark| seqs.start < mark.end && mark.end <= seqs.end);
         let since = |mark: &Mark| now.saturating_sub(mark.at);
         let age = self.marks.first().map(since).unwrap_or_default();
-        // An absent client takes nothing from its queue, so one mark is enough.
+        // An offline client consumes nothing, so one mark is enough.
         let is_due = self.marks.last().is_none_or(|last| {
             self.is_connected && last.end < seqs.end && since(last) > age / MARKS_PER_AGE
         });

@@ -1,4 +1,4 @@
-//! Connections come to sessions, or end those that they do not go on with.
+//! Attaches durable sessions to connections, or discards those that are not resumed.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::state::{
 use crate::types::{Claim, ClientId, Millis};
 
 impl Applying<'_> {
-    /// The newest claim that the session was held under, with this one; `None` where that is newer.
-    /// What was proposed without a claim counts as new.
+    /// The session's newest claim including this one; `None` if the stored claim is newer. A
+    /// proposal without a claim counts as new.
     pub(in crate::state) fn newest_claim(
         &self,
         client_id: &str,
@@ -24,7 +24,7 @@ impl Applying<'_> {
         claim.map_or(Some(known), |claim| (claim >= known).then_some(claim))
     }
 
-    /// The session is to be no more, unless a newer connection has had it.
+    /// Discards the session, unless it has a newer claim.
     pub(in crate::state) fn discard(
         &mut self,
         client_id: &str,
@@ -41,7 +41,7 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// The session is the connection's from now on, unless a newer one has had it.
+    /// Attaches the session to the connection, unless it has a newer claim.
     pub(in crate::state) fn attach(
         &mut self,
         asked: AttachForm<'_>,
@@ -55,14 +55,14 @@ impl Applying<'_> {
         self.spare_will(client_id, |owner| may_resume(owner, asked.username));
         let goes_on = {
             let shard = self.store.sessions.shard(client_id);
-            // One whose time is over is over, though nobody has looked yet. [MQTT-4.1.0-2]
+            // An expired session cannot be resumed, even before it is removed. [MQTT-4.1.0-2]
             let found = shard.get(client_id).filter(|record| self.now < record.expires_at);
             found.is_some_and(|record| {
                 !asked.clean_start && may_resume(record.username.as_deref(), asked.username)
             })
         };
         if !goes_on {
-            // Counted first, since the earlier session may leave a remnant.
+            // Counted first, since the earlier session may leave a queue to clean up.
             let others =
                 self.control.totals.sessions - u64::from(self.store.sessions().contains(client_id));
             self.end_session(client_id);

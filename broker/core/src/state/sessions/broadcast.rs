@@ -1,9 +1,9 @@
-//! A message to very many sessions is queued once, and given to them in slices. Pure.
+//! Batched fan-out of a message to very many durable sessions. Pure.
 //!
-//! The entry that publishes it only adds it to a list. Later entries of the leader give out the oldest
-//! one, in the order of its receivers' shards and Client Identifiers. A session that is about to get
-//! another message, or to change its Subscriptions, first gets what it is owed. So each queue ends up
-//! as if the message had come at once. Every step follows from the log alone.
+//! The publishing entry only appends the message to a list. Later entries from the leader
+//! distribute the oldest broadcast, in shard and client ID order. A session receives its pending
+//! broadcasts before any other message or subscription change, so each queue ends up as if fan-out
+//! were immediate. Every step depends only on the Raft log.
 
 use std::sync::Arc;
 
@@ -25,28 +25,28 @@ use crate::stored::StoredMessage;
 use crate::topic::matches;
 use crate::types::{ClientId, SubscriptionId};
 
-/// The most sessions that get a message in one step. All brokers must agree on it.
+/// Maximum recipients per batch. Must be equal on all brokers.
 pub const SESSIONS_AT_ONCE: u64 = 10_000;
 
-/// Sessions that are served between two looks at the work done.
+/// Sessions served between checks of the work budget.
 const PORTION: u64 = 256;
 
-/// The most broadcasts that wait. A further one is refused as by a full queue, unless one step can
-/// finish the oldest.
+/// Maximum pending broadcasts. Another is rejected as queue-full, unless one batch can finish the
+/// oldest.
 pub(super) const BROADCASTS_MAX: usize = 1_024;
 
-/// The messages that some sessions are still owed. A snapshot holds this form.
+/// The broadcasts not yet fully distributed. Persisted in snapshots.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::state) struct Broadcasts {
     /// The oldest first.
     waiting: Vec<Broadcast>,
     /// The number of the newest.
     last: u64,
-    /// How far the oldest has come.
+    /// The progress of the oldest broadcast.
     cursor: Cursor,
     /// The bytes that they will add to all queues, at most.
     owed_bytes: u64,
-    /// Sessions that were served out of turn, with the number of the last broadcast that they had.
+    /// Sessions served ahead of the cursor, each with the last broadcast that it received.
     served: Sorted<(SessionKey, u64)>,
 }
 
@@ -54,12 +54,12 @@ pub(in crate::state) struct Broadcasts {
 struct Broadcast {
     number: u64,
     message: Arc<Message>,
-    /// What the queues share, so that a segment has the message once.
+    /// The handle that all queues share, so that the message is stored once.
     #[serde(skip)]
     stored: Option<StoredMessage>,
     /// The durable session that published it.
     publisher: Option<ClientId>,
-    /// At most so many sessions are still owed it.
+    /// An upper bound on the remaining recipients.
     owed: u64,
 }
 
@@ -77,7 +77,7 @@ impl Broadcasts {
         self.served.take(session);
     }
 
-    /// The position of the first broadcast that a session has not had.
+    /// The index of a session's first pending broadcast.
     fn first_owed(&self, session: &SessionKey) -> usize {
         let (id, cursor) = (session.as_str(), &self.cursor);
         let is_passed = (shard_of(id), Some(id)) <= (cursor.shard, cursor.passed());
@@ -85,7 +85,7 @@ impl Broadcasts {
         self.waiting.partition_point(|one| one.number <= had).max(is_passed.into())
     }
 
-    /// The messages that a session has still to get.
+    /// A session's pending broadcast messages.
     pub(in crate::state) fn owed_to(
         &self,
         record: &SessionRecord,
@@ -101,20 +101,20 @@ impl Broadcasts {
 }
 
 impl Applying<'_> {
-    /// The most Subscriptions that the next message is given to at once.
+    /// The largest fan-out that the next message may have without batching.
     pub(in crate::state) fn receivers_max(&self) -> u64 {
         if !self.store.has_feature(Feature::Broadcasts) {
             return u64::MAX;
         }
-        // Many messages to a part of a fleet each are as much work as one to all of it.
+        // Many medium fan-outs cost as much as one large fan-out.
         let is_spent = self.control.totals.sessions > self.store.at_once
             && self.control.work.of_entry() >= self.store.slice();
-        // Each receiver may first have to get all that wait.
+        // Each recipient may first need all pending broadcasts.
         let each = 1 + self.control.broadcasts.waiting.len() as u64;
         (self.store.at_once / each.max(if is_spent { 10 } else { 1 })).max(1)
     }
 
-    /// Takes over a new message for so many Subscriptions.
+    /// Queues a message as a broadcast to this many subscriptions.
     pub(in crate::state) fn broadcast(
         &mut self,
         incoming: &Incoming<'_>,
@@ -137,7 +137,7 @@ impl Applying<'_> {
         KeepCount { sessions: owed, ..KeepCount::default() }
     }
 
-    /// Gives no further session the broadcasts of these topics.
+    /// Cancels the pending broadcasts on these topics.
     pub(in crate::state) fn forget_broadcasts(&mut self, is_meant: impl Fn(&str) -> bool) {
         for at in (0..self.control.broadcasts.waiting.len()).rev() {
             if is_meant(self.control.broadcasts.waiting[at].message.topic()) {
@@ -158,7 +158,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Gives the sessions of these Subscriptions all that they are owed.
+    /// Delivers all pending broadcasts to the sessions of these subscriptions.
     pub(in crate::state) fn catch_up_all(&mut self, holdings: &[Holding]) {
         if self.control.broadcasts.is_empty() {
             return;
@@ -180,7 +180,7 @@ impl Applying<'_> {
         keys.iter().for_each(|key| self.catch_up(key.as_str()));
     }
 
-    /// Gives a session all that it is owed.
+    /// Delivers all pending broadcasts to a session.
     pub(in crate::state) fn catch_up(&mut self, client_id: &str) {
         let all = &mut self.control.broadcasts;
         if all.is_empty() {
@@ -198,7 +198,7 @@ impl Applying<'_> {
         owed.for_each(|at| self.serve(at, std::slice::from_ref(&key)));
     }
 
-    /// Takes the broadcasts further by so much work.
+    /// Distributes broadcasts within the `work` budget.
     pub(in crate::state) fn spread(&mut self, work: u64) {
         let end = self.control.work.total + work;
         while self.control.work.total < end
@@ -226,7 +226,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Gives the broadcast at this position to those of the sessions that want it.
+    /// Delivers the broadcast at index `at` to the matching sessions in `keys`.
     fn serve(&mut self, at: usize, keys: &[SessionKey]) {
         self.control.work.total += keys.len() as u64 * LOOK;
         let all = &mut self.control.broadcasts;
@@ -257,7 +257,7 @@ impl Applying<'_> {
     }
 }
 
-/// A session's Subscriptions that want a broadcast.
+/// A session's subscriptions that match a broadcast.
 fn matching(
     record: &SessionRecord,
     topic: &str,

@@ -1,4 +1,4 @@
-//! Of two connections that ask for the same session the newer one has it, whichever is heard first.
+//! Tests that the newer of two connections gets the session, regardless of commit order.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One place in a session's queue. Pure.
+//! An entry in a durable session's queue. Pure.
 
 use std::sync::Arc;
 
@@ -6,14 +6,14 @@ use crate::session::Since;
 use crate::stored::StoredMessage;
 use crate::types::{QoS, SubscriptionId};
 
-/// How far a message is on its way to the client.
+/// A message's delivery state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(in crate::state) enum Progress {
     /// Not acknowledged; perhaps not sent.
     Waiting,
-    /// QoS 2: PUBREC has come, PUBREL is what is sent again.
+    /// QoS 2: PUBREC was received, so PUBREL is resent instead of the message.
     Received,
-    /// Over; it keeps its place until those before it are.
+    /// Complete. The entry remains until all earlier ones are complete.
     Done,
 }
 
@@ -34,13 +34,13 @@ enum Kind {
 /// How a message is delivered.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(in crate::state) struct Terms {
-    /// When it was put into the queue; of this node alone. Bytes need no alignment.
+    /// The enqueue time; not replicated. A byte array avoids alignment padding.
     since: [u8; 4],
     qos: QoS,
     retain: bool,
 }
 
-/// What few messages have: why the session got it.
+/// An entry with subscription details, which few messages need.
 #[derive(Debug, Clone, PartialEq)]
 struct WithOrigin {
     message: StoredMessage<Terms>,
@@ -49,12 +49,12 @@ struct WithOrigin {
 }
 
 impl Entry {
-    /// A message with how it is to be delivered, that nobody has sent yet.
+    /// Creates an unsent entry.
     pub(in crate::state) fn new(message: &StoredMessage, qos: QoS, retain: bool) -> Self {
         Self::restored(Some(message), Progress::Waiting, qos, retain)
     }
 
-    /// An entry as a snapshot has it. Only one that waits has a message.
+    /// Restores an entry from a snapshot. Only a waiting entry has a message.
     pub(in crate::state) fn restored(
         message: Option<&StoredMessage>,
         progress: Progress,
@@ -68,8 +68,7 @@ impl Entry {
         })
     }
 
-    /// With the Subscription Identifiers that it matched, and the Shared Subscription that it was
-    /// given to the session for.
+    /// Sets the matched Subscription Identifiers and the shared subscription.
     pub(in crate::state) fn by(
         self,
         subscription_ids: Option<Box<[SubscriptionId]>>,
@@ -92,7 +91,7 @@ impl Entry {
         }
     }
 
-    /// A holder of the message that may outlive the entry.
+    /// A message handle that may outlive the entry.
     pub(in crate::state) fn message(&self) -> Option<StoredMessage> {
         self.stored().map(|message| message.tagged(()))
     }
@@ -139,13 +138,13 @@ impl Entry {
         entry.subscription_ids.as_deref()
     }
 
-    /// The Shared Subscription that it was given to the session for.
+    /// The shared subscription that it was delivered through.
     pub(in crate::state) fn share(&self) -> Option<&Arc<str>> {
         let Kind::WithOrigin(entry) = &self.0 else { return None };
         entry.share.as_ref()
     }
 
-    /// Lets go of the message, and gives the entry as it was.
+    /// Releases the message, and returns the previous entry.
     pub(super) fn spend(&mut self, progress: Progress) -> Self {
         std::mem::replace(self, Self(Kind::Spent(self.terms(), progress)))
     }

@@ -1,4 +1,4 @@
-//! The durable sessions that share a Subscription, and the order in which they are asked. Pure.
+//! The durable members of a shared subscription, and their selection order. Pure.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::sorted::Sorted;
 use crate::state::{Pick, SessionKey};
 use crate::types::{NodeId, SubscriptionId};
 
-/// After so many full members a message has no room. The next message begins behind them.
+/// Maximum full members tried per message. The next message continues after them.
 pub(in crate::state) const MEMBERS_ASKED_MAX: usize = 1_000;
 
 /// A session that shares a Subscription.
@@ -26,7 +26,7 @@ pub(in crate::state) struct Group {
     away: Sorted<(SessionKey, Member)>,
     /// The number of connected members by node, never zero.
     pub(super) by_node: BTreeMap<NodeId, u32>,
-    /// Who got a message last: the next one after it is next.
+    /// The previous recipient, for round-robin selection.
     pub(in crate::state) last: Option<SessionKey>,
 }
 
@@ -56,7 +56,7 @@ impl Group {
         !self.connected.is_empty()
     }
 
-    /// The members whose clients are connected, or the others, in the order in which they are asked.
+    /// The connected or the offline members, in selection order.
     pub(in crate::state) fn candidates(
         &self,
         pick: Pick,

@@ -1,4 +1,4 @@
-//! What the members of a group get, and what becomes of it when one leaves.
+//! Tests for shared subscription delivery, and reassignment when a member leaves.
 
 use crate::state::testing::*;
 use crate::state::*;

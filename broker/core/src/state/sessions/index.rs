@@ -1,5 +1,4 @@
-//! Who wants which topic, over all shards: what a publishing worker asks, and who is a member of
-//! which group. Pure.
+//! The index of durable subscriptions and group memberships across all shards. Pure.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -15,7 +14,7 @@ use crate::state::{SHARDS, SessionKey};
 use crate::topic::{FilterTrie, TopicFilter};
 use crate::types::{NodeId, SubscriptionId};
 
-/// Which durable sessions a topic's messages of QoS 1 and 2 are for.
+/// The durable recipients of a topic's QoS 1 and 2 messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DurableRoute {
     /// Shards with matching Subscriptions, as bits.
@@ -29,12 +28,12 @@ pub struct DurableRoute {
 pub struct DurableGroup {
     /// Its whole Topic Filter, `$share/` and the share name included.
     pub key: Arc<str>,
-    /// How many of them have a client that is connected, by its node; in the order of nodes.
+    /// Connected member counts, sorted by node.
     pub connected: Vec<(NodeId, u32)>,
 }
 
 impl DurableGroup {
-    /// Members whose clients are connected, wherever.
+    /// Number of connected members on all nodes.
     #[must_use]
     pub fn connected(&self) -> u32 {
         self.connected.iter().map(|(_, count)| count).sum()
@@ -73,7 +72,7 @@ impl Place {
     }
 }
 
-/// A session's Subscription as the tree keeps it.
+/// A subscription's entry in the filter trie.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state) struct Holding {
     pub(in crate::state) place: Place,
@@ -90,7 +89,7 @@ enum Holders {
 
 #[derive(Debug)]
 struct Crowd {
-    /// The text that their records share.
+    /// The filter string, shared by the session records.
     filter: Arc<str>,
     /// By shard and Client Identifier, which is the same order on every broker.
     holdings: Sorted<Holding>,
@@ -131,11 +130,11 @@ impl Holders {
 pub(in crate::state) struct Index {
     filters: FilterTrie<Holders>,
     pub(in crate::state) groups: BTreeMap<Arc<str>, Group>,
-    /// Keys of the groups by what stands behind the share name.
+    /// Group keys, indexed by the filter after the share name.
     group_filters: FilterTrie<Arc<str>>,
 }
 
-/// What stands behind `$share/name/`.
+/// The filter after `$share/name/`.
 fn shared_filter(key: &str) -> &str {
     TopicFilter::parse_unbounded(key).map_or(key, |filter| filter.filter())
 }
@@ -150,8 +149,8 @@ impl Index {
         self.filters.is_empty() && self.groups.is_empty()
     }
 
-    /// Adds the Subscription at a position in a session's list; true when that changes who wants a
-    /// topic. A member of a group may be there already.
+    /// Indexes the session's subscription at `at`. Returns true if routes change. A group member
+    /// may already be indexed.
     pub(in crate::state) fn add(&mut self, table: &mut Table, place: Place, at: usize) -> bool {
         let Some(record) = table.at(place.slot()) else { return false };
         let subscription = &record.subscriptions[at];
@@ -277,7 +276,7 @@ impl Index {
         group.insert(session, member);
     }
 
-    /// Takes a member out.
+    /// Removes a member.
     fn leave(&mut self, key: &str, session: &SessionKey) {
         let Some(group) = self.groups.get_mut(key) else { return };
         group.remove(session);
@@ -287,7 +286,7 @@ impl Index {
         }
     }
 
-    /// The client of a member has come or gone.
+    /// Updates a member's node after a connect or disconnect.
     pub(super) fn set_node(&mut self, key: &str, session: &SessionKey, node: Option<NodeId>) {
         if let Some(group) = self.groups.get_mut(key)
             && let Some(member) = group.remove(session)
@@ -296,7 +295,7 @@ impl Index {
         }
     }
 
-    /// Fills in who wants a topic.
+    /// Fills in a topic's durable recipients.
     pub(in crate::state) fn route(&self, topic: &str, route: &mut DurableRoute) {
         (route.shards, route.groups) = (0, Vec::new());
         self.filters.for_each_match(topic, |filter| route.shards |= filter.shards());

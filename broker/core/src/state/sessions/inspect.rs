@@ -1,4 +1,4 @@
-//! Durable sessions as the admin API shows them. A shard is locked only for moments. Pure.
+//! Admin API views of durable sessions. Shards are locked only briefly. Pure.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ use crate::session::Since;
 use crate::session::inspect::{filters, queued, unix_seconds};
 use crate::state::store::ReplicatedState;
 
-/// The queue of a durable session, which its engine doesn't know.
+/// A summary of a durable session's queue, which the engine does not store.
 #[derive(Debug, Default)]
 pub(crate) struct StoredQueue {
     pub(crate) messages: u64,
@@ -21,7 +21,7 @@ pub(crate) struct StoredQueue {
 }
 
 impl ReplicatedState {
-    /// Offers the page those sessions of these shards that have no connection.
+    /// Adds the offline sessions of these shards to the page.
     pub fn list_offline(&self, shards: impl Iterator<Item = usize>, page: &mut ClientPage<'_>) {
         if let Some(query) = page.plain_query() {
             let after = query.after.as_ref().map(|last| last.client_id.clone());
@@ -49,7 +49,7 @@ impl ReplicatedState {
         })
     }
 
-    /// One session. It reads queued messages from their files, and leaves out unreadable ones.
+    /// One session's details. Reads queued messages from disk, and omits unreadable ones.
     #[must_use]
     pub fn client(&self, client_id: &str, policy: &Policy) -> Option<ClientDetail> {
         let shard = self.sessions.shard(client_id);

@@ -1,4 +1,4 @@
-//! Ends: of connections, of Subscriptions, of sessions; and what they leave to others.
+//! Detach, unsubscribe and session removal, with reassignment of shared subscription messages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(in crate::state) struct Farewell {
 }
 
 impl Applying<'_> {
-    /// The session's connection is gone. Without `sent_to` anything may have been sent to it.
-    /// `live` are those of its groups that have members that are connected outside the state.
+    /// Detaches a session. Without `sent_to`, any message may have been sent. `live` lists its
+    /// groups with connected non-durable members.
     pub(in crate::state) fn part(
         &mut self,
         client_id: &str,
@@ -57,7 +57,7 @@ impl Applying<'_> {
                 u32::MAX => Millis::NEVER,
                 seconds => now.plus_seconds(seconds),
             };
-            // The will leaves after its delay or with the session. [MQTT-3.1.3-9]
+            // The will is due after its delay or when the session ends. [MQTT-3.1.3-9]
             record.will_at = match &record.will {
                 Some(will) => now.plus_seconds(will.delay_seconds).min(record.expires_at),
                 None => Millis::NEVER,
@@ -79,8 +79,8 @@ impl Applying<'_> {
         }
     }
 
-    /// Another connection has the session now. The earlier one's will is published unless it has a
-    /// delay, which the session's going on ends. [MQTT-3.1.3-9]
+    /// Handles a takeover. The previous connection's will is published unless it has a delay, in
+    /// which case resuming the session cancels it. [MQTT-3.1.3-9]
     pub(super) fn take_over(&mut self, client_id: &str) {
         let (mut will, mut holder) = (None, None);
         let control = &mut self.control;
@@ -104,14 +104,14 @@ impl Applying<'_> {
         }
     }
 
-    /// A worker that has lost a session is told to look, and closes the connection.
+    /// Notifies the worker that lost the session, so that it closes the connection.
     fn tell_former(&mut self, client_id: &str, holder: Option<SessionHolder>) {
         if let Some(holder) = holder {
             self.applied.ready.push(Ready { holder, client_id: ClientId::new(client_id) });
         }
     }
 
-    /// The session is over: its will is published, its groups get what they can.
+    /// Removes a session, publishes its will and reassigns its shared subscription messages.
     pub(in crate::state) fn end_session(&mut self, client_id: &str) {
         let Some(record) = self.store.remove(&mut self.control, client_id) else { return };
         self.tell_former(client_id, record.holder);
@@ -126,20 +126,19 @@ impl Applying<'_> {
         self.dissolve(record);
     }
 
-    /// Gives to their groups what it can of the first entries of a session that has ended.
+    /// Reassigns the shared subscription messages in a removed session's first `entries`.
     pub(super) fn bequeath(&mut self, record: &SessionRecord, entries: usize) {
         self.control.work.total += entries as u64 * MESSAGE;
         let left = unacknowledged(record, entries, |_| true);
         let groups: BTreeSet<Arc<str>> =
             left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
         let groups: Vec<&str> = groups.iter().map(|key| &**key).collect();
-        // There may be members outside the state; where there are none, messages come back for
-        // those in it whose clients are away.
+        // Try non-durable members. Without any, the messages return for offline durable members.
         self.hand_on(&record.client_id, left, &groups);
     }
 
-    /// `leaving` says what was sent to the client, and which groups have members that are connected
-    /// outside the state; without, anything may have been sent.
+    /// `leaving` has the last message sent and the groups with connected non-durable members.
+    /// Without it, any message may have been sent.
     pub(in crate::state) fn unsubscribe(
         &mut self,
         session: SessionRef<'_>,
@@ -153,7 +152,7 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// Ends a Subscription of a client that is away.
+    /// Removes an offline client's subscription.
     pub(in crate::state) fn revoke(&mut self, client_id: &str, filter: &str) -> OperationOutcome {
         let sent_to = match self.store.sessions.shard(client_id).get(client_id) {
             Some(it) if it.holder.is_none() && it.subscriptions.position(filter).is_some() => {
@@ -166,8 +165,7 @@ impl Applying<'_> {
             }
             _ => return OperationOutcome::Stale,
         };
-        // Nobody has said that its group has members outside the state. A message that was given to
-        // such members would be lost if there are none.
+        // The group may have no non-durable members, and messages assigned to them would be lost.
         self.end_subscriptions(client_id, &[filter], Some((sent_to, &[])));
         if let Some(record) = self.store.sessions.shard(client_id).get(client_id) {
             self.control.goes_away(record);
@@ -196,7 +194,7 @@ impl Applying<'_> {
             has_changed |= index.remove(&shard.table, Place::new(number, slot), &subscription);
             drop((shard, index));
             if is_membership(&subscription) {
-                // What is sent already stays. [MQTT-3.10.4-3]
+                // Messages already sent remain in flight. [MQTT-3.10.4-3]
                 if let Some((sent_to, live)) = leaving {
                     self.hand_on_unsent(&key, filter, sent_to, live);
                 }
@@ -207,7 +205,7 @@ impl Applying<'_> {
         }
     }
 
-    /// The session's client has come or gone: it counts as a member of its groups accordingly.
+    /// Updates the session's group memberships after a connect or disconnect.
     pub(super) fn set_member_node(&self, client_id: &str, node: Option<NodeId>) {
         let (key, filters) = self.shared_filters(client_id);
         if let Some(key) = key
@@ -227,9 +225,8 @@ impl Applying<'_> {
         (Some(record.client_id.clone()), shared.map(|s| Arc::clone(&s.filter)).collect())
     }
 
-    /// The session's client has gone: what it has not acknowledged goes to members that are
-    /// connected. What was sent with QoS 2 stays: it is to be completed with this client.
-    /// [MQTT-4.8.2-4]
+    /// Reassigns a disconnected client's unacknowledged messages to connected members. Sent QoS 2
+    /// messages must be completed with this client. [MQTT-4.8.2-4]
     fn hand_on_unacknowledged(&mut self, client_id: &str, live: &[&str]) {
         let (key, filters) = self.shared_filters(client_id);
         let Some(key) = key else { return };
@@ -253,8 +250,7 @@ impl Applying<'_> {
         self.finish_all(client_id, &given);
     }
 
-    /// The session has left a group: what it was not sent of it goes to others. What nobody takes
-    /// stays.
+    /// Reassigns unsent messages after leaving a group. Messages that no member accepts remain.
     fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
         let left = match self.store.sessions.shard(key.as_str()).get(key.as_str()) {
             Some(record) => {
@@ -268,7 +264,7 @@ impl Applying<'_> {
         self.finish_all(key.as_str(), &given);
     }
 
-    /// Messages that others have now.
+    /// Completes messages that were reassigned.
     fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
         let mut shard = self.store.sessions.shard(client_id);
         let Some(record) = shard.get_mut(client_id) else { return };
@@ -279,8 +275,8 @@ impl Applying<'_> {
         });
     }
 
-    /// Gives messages of groups to other members, in order; tells which are given. Those in `live`
-    /// may have members that are connected outside the state.
+    /// Reassigns group messages in order, and returns those accepted. The groups in `live` may have
+    /// connected non-durable members.
     fn hand_on(&mut self, from: &SessionKey, left: Vec<(u64, Entry)>, live: &[&str]) -> Vec<u64> {
         let (limits, log_index) = (self.limits, self.context.log_index);
         let mut given = Vec::new();
@@ -303,8 +299,8 @@ impl Applying<'_> {
     }
 }
 
-/// What a session has as a member of the groups that are meant and another one may get: what was
-/// sent with QoS 2 goes to nobody else. [MQTT-4.8.2-5] It looks at so many entries.
+/// A session's reassignable messages for the selected groups, within a limited number of entries.
+/// Sent QoS 2 messages are never reassigned. [MQTT-4.8.2-5]
 fn unacknowledged(
     record: &SessionRecord,
     entries_max: usize,

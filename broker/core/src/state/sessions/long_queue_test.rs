@@ -1,4 +1,4 @@
-//! Queues with more messages than there are Packet Identifiers.
+//! Tests for queues with more messages than there are Packet Identifiers.
 
 use super::record::{SHORT_QUEUE_MAX, SPAN_MAX};
 use crate::cluster_state::FEATURE_LEVEL_MAX;

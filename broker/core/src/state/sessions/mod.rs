@@ -40,7 +40,7 @@ use index::Index;
 use shard::Shard;
 use table::Table;
 
-/// What the worker of a session's connection begins with.
+/// The session state that a worker loads after attaching.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SessionView {
     /// Its Subscriptions.
@@ -58,13 +58,13 @@ pub struct SessionView {
 pub struct SessionStore {
     shards: [Mutex<Shard>; SHARDS],
     index: RwLock<Index>,
-    /// Rises with each change of who wants which topic.
+    /// Incremented on each change to the subscription index that affects routes.
     version: AtomicU64,
     has_subscriptions: AtomicBool,
     unreachable: Mutex<Vec<NodeId>>,
 }
 
-/// Whether messages of QoS 1 and 2 for this Subscription go by way of the tree of filters.
+/// Whether this subscription's QoS 1 and 2 messages are routed through the filter trie.
 pub(super) fn is_indexed(subscription: &SubscriptionState) -> bool {
     subscription.options.qos != QoS::AtMostOnce && !is_shared(&subscription.filter)
 }
@@ -91,7 +91,7 @@ impl SessionStore {
         self.shard(client_id).get(client_id).is_some()
     }
 
-    /// Whether the session is this connection's still.
+    /// Whether the session is still attached to this connection.
     #[must_use]
     pub fn is_held(&self, client_id: &str, attachment: u64) -> bool {
         let shard = self.shard(client_id);
@@ -99,7 +99,7 @@ impl SessionStore {
         record.is_some_and(|r| r.attachment == attachment && r.holder.is_some())
     }
 
-    /// Where the session's client is connected, and the number of its time there.
+    /// Where the session's client is connected, and its attachment ID.
     #[must_use]
     pub fn holding(&self, client_id: &str) -> Option<(SessionHolder, u64)> {
         let shard = self.shard(client_id);
@@ -107,14 +107,13 @@ impl SessionStore {
         record.holder.map(|holder| (holder, record.attachment))
     }
 
-    /// Rises with each change of who wants which topic: a [`DurableRoute`] of this version is as
-    /// good as a new one.
+    /// The index version. A cached [`DurableRoute`] is valid while it is unchanged.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Fills in which durable sessions want a topic.
+    /// Fills in a topic's durable recipients.
     pub fn route(&self, topic: &str, route: &mut DurableRoute) {
         if self.has_subscriptions.load(Ordering::Acquire) {
             self.read_index().route(topic, route);
@@ -123,7 +122,7 @@ impl SessionStore {
         }
     }
 
-    /// The session, if it is still this connection's.
+    /// The session, if it is still attached to this connection.
     #[must_use]
     pub fn view(&self, client_id: &str, attachment: u64) -> Option<SessionView> {
         let shard = self.shard(client_id);
@@ -136,8 +135,8 @@ impl SessionStore {
         })
     }
 
-    /// Appends what is to be sent to the client from the message `from` on, at most so many; gives
-    /// the number to go on with. `None` when the session is no longer this connection's.
+    /// Appends a limited number of outbound messages starting at `from`, and returns the next
+    /// sequence number. Returns `None` if the session is no longer attached to this connection.
     #[must_use]
     pub fn read(
         &self,
@@ -153,14 +152,14 @@ impl SessionStore {
         is_held.then(|| record.read(from..record.window_end(), count_max, into))
     }
 
-    /// Notes whether this node's link to another is broken. Nothing that is replicated depends on it.
+    /// Records whether the link to `node` is down. Does not affect replicated state.
     pub fn set_unreachable(&self, node: NodeId, is_unreachable: bool) {
         let mut nodes = lock(&self.unreachable);
         nodes.retain(|other| *other != node);
         nodes.extend(is_unreachable.then_some(node));
     }
 
-    /// The attachment of a durable session that has a will, and an older connection on such a node.
+    /// The attachment of a session with a will and an older connection on an unreachable node.
     pub(crate) fn stranded_will(&self, client_id: &str, claim: Claim) -> Option<u64> {
         if lock(&self.unreachable).is_empty() {
             return None;
@@ -187,7 +186,7 @@ impl SessionStore {
         self.index.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who wants which topic has changed.
+    /// Invalidates cached durable routes.
     pub(super) fn index_changed(&self) {
         self.has_subscriptions.store(!self.read_index().is_empty(), Ordering::Release);
         self.version.fetch_add(1, Ordering::AcqRel);

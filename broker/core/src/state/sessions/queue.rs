@@ -1,12 +1,12 @@
-//! A queue of any length in which no step is long. Pure.
+//! A chunked FIFO queue with bounded work per operation. Pure.
 //!
-//! Its front is a ring, and the rest lies in chunks. So growth moves one chunk at most, and a clone
-//! for a snapshot shares the chunks until one of them changes.
+//! The front is a ring buffer and the rest is in chunks. Growth moves at most one chunk, and a
+//! snapshot's clone shares the chunks copy-on-write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Items in a chunk, and most items of the front.
+/// Items per chunk, and the maximum in the front buffer.
 const CHUNK: usize = 64;
 
 /// First in, first out, with access by position. An empty one is a null pointer.

@@ -1,4 +1,4 @@
-//! One durable session. Pure.
+//! The replicated record of one durable session. Pure.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use crate::state::{Loss, SessionBatchResult, SessionHolder, SessionLimits};
 use crate::stored::StoredMessage;
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 
-/// A will with what it needs to be published.
+/// A will and its publication parameters.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::state) struct StoredWill {
     pub(in crate::state) message: Arc<Message>,
@@ -49,10 +49,11 @@ impl FromIterator<PacketId> for PacketIds {
     }
 }
 
-/// Something to send to the client.
+/// A PUBLISH or PUBREL to send to the client.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Outbound {
-    /// Position in the session's queue; [`crate::state::packet_id_of`] makes the Packet Identifier of it.
+    /// The sequence number, from which [`crate::state::packet_id_of`] derives the Packet
+    /// Identifier.
     pub seq: u64,
     /// The message; `None` when the client has it and PUBREL is to be sent.
     pub message: Option<StoredMessage>,
@@ -72,23 +73,23 @@ pub(in crate::state) struct SessionRecord {
     pub(in crate::state) client_id: ClientId,
     pub(in crate::state) username: Option<Arc<str>>,
     pub(in crate::state) expiry_seconds: u32,
-    /// The latest connection that had it.
+    /// The latest attachment ID.
     pub(in crate::state) attachment: u64,
-    /// The newest claim that a connection had the session under.
+    /// The newest claim under which the session was attached.
     pub(in crate::state) claim: Claim,
     /// Where its client is connected.
     pub(in crate::state) holder: Option<SessionHolder>,
-    /// When it ends; `NEVER` while its client is connected.
+    /// The expiry time; `NEVER` while the client is connected.
     pub(in crate::state) expires_at: Millis,
     pub(in crate::state) will: Option<Box<StoredWill>>,
     /// When the will is published; `NEVER` while its client is connected.
     pub(in crate::state) will_at: Millis,
     pub(in crate::state) subscriptions: Subscriptions<SubscriptionState>,
-    /// Messages, with gaps filled by those that are done.
+    /// The messages. Completed ones remain as placeholders.
     pub(in crate::state) queue: Queue<Entry>,
-    /// A search for expired messages finds none before this second; of this node alone.
+    /// No queued message expires before this second. Not replicated.
     pub(in crate::state) fresh_until: u32,
-    /// Number of the first one in the queue.
+    /// The sequence number of the first entry.
     pub(in crate::state) first_seq: u64,
     /// The last one that may have been sent on an earlier connection.
     pub(in crate::state) sent_to: u64,
@@ -97,18 +98,18 @@ pub(in crate::state) struct SessionRecord {
     pub(in crate::state) bytes: u64,
     /// QoS 2 messages that the client has published and not released.
     pub(in crate::state) inbound: PacketIds,
-    /// The log entry that told the client's worker of new messages last; of this node alone.
+    /// The log index at which the worker was last notified of new messages. Not replicated.
     pub(in crate::state) told_at: u64,
-    /// Whether messages were lost since the queue was empty; of this node alone.
+    /// Whether messages were dropped since the queue was last empty. Not replicated.
     pub(in crate::state) is_dropping: bool,
-    /// Messages that found the queue full; of this node alone.
+    /// Messages dropped because the queue was full. Not replicated.
     pub(in crate::state) dropped_full: u32,
-    /// Expired messages that made room; of this node alone.
+    /// Expired messages evicted to free capacity. Not replicated.
     pub(in crate::state) dropped_expired: u32,
 }
 
-/// Numbers that the messages on their way to a client may span: as many as there are Packet
-/// Identifiers. A step that searches a queue looks at no more entries either.
+/// The maximum span of in-flight sequence numbers: the number of Packet Identifiers. Also bounds
+/// the entries scanned by one queue search.
 pub(in crate::state) const SPAN_MAX: usize = 65_535;
 
 /// The longest queue that each new message may search for expired ones.
@@ -141,7 +142,7 @@ impl SessionRecord {
         }
     }
 
-    /// When something is due; `NEVER` for nothing.
+    /// The next will or expiry deadline; `NEVER` if there is none.
     pub(super) fn due_at(&self) -> Millis {
         self.expires_at.min(self.will_at)
     }
@@ -156,20 +157,19 @@ impl SessionRecord {
         self.next_seq().min(self.first_seq + SPAN_MAX as u64)
     }
 
-    /// Notes how far the client may have been sent its messages. Without a number, it may have
-    /// been sent the whole window.
+    /// Records the last message that may have been sent. `None` means the whole window.
     pub(super) fn note_sent(&mut self, sent_to: Option<u64>) {
         let last = self.window_end().saturating_sub(1);
         self.sent_to = self.sent_to.max(sent_to.unwrap_or(last)).min(last);
         self.fresh_until = 0;
     }
 
-    /// Whether a message of so many bytes may be added. A connected client may have as many more
-    /// on their way as its window holds.
+    /// Whether a message of this size fits. A connected client's in-flight window adds to the
+    /// limit.
     pub(in crate::state) fn has_room(&self, bytes: u64, limits: &SessionLimits) -> bool {
         let in_flight = if self.holder.is_some() { limits.in_flight_max } else { 0 };
         let messages_max = limits.messages_max.saturating_add(in_flight);
-        // Finished messages keep their places behind an unfinished one.
+        // Completed messages still occupy entries after an incomplete one.
         let beyond_window = if limits.has_long_queues { messages_max } else { 0 };
         self.messages < messages_max
             && (self.bytes == 0 || self.bytes.saturating_add(bytes) <= limits.bytes_max)
@@ -183,15 +183,15 @@ impl SessionRecord {
         self.queue.push_back(entry);
     }
 
-    /// Drops what has expired and was never sent; gives how many messages and bytes that were.
-    /// A client that is connected may have been sent anything.
+    /// Drops expired messages that were never sent, and returns their count and bytes. For a
+    /// connected client, any message may have been sent.
     pub(super) fn drop_expired(
         &mut self,
         now: Millis,
         limits: &SessionLimits,
         applied: &mut SessionBatchResult,
     ) -> (u64, u64) {
-        // In a long queue some message expires at every moment. Those of this second wait for the next.
+        // Messages in a long queue expire continually, so scan at most once per second.
         let until = match limits.has_bounded_searches && self.queue.len() > SHORT_QUEUE_MAX {
             true => Millis(now.0.saturating_sub(now.0 % 1_000 + 1)),
             false => now,
@@ -235,7 +235,7 @@ impl SessionRecord {
         (place < self.queue.len()).then_some(place)
     }
 
-    /// The message is done with; gives it back if it was not before.
+    /// Completes a message. Returns its entry unless it was already complete.
     pub(in crate::state) fn finish(&mut self, seq: u64) -> Option<Entry> {
         let place = self.place(seq)?;
         let entry = self.queue.get_mut(place)?;
@@ -249,7 +249,7 @@ impl SessionRecord {
         Some(finished)
     }
 
-    /// The client has a message of QoS 2; gives how many bytes that sets free.
+    /// Handles a PUBREC, and returns the bytes freed.
     pub(in crate::state) fn receive(&mut self, seq: u64) -> u64 {
         let Some(place) = self.place(seq) else { return 0 };
         let Some(entry) = self.queue.get_mut(place) else { return 0 };
@@ -261,7 +261,7 @@ impl SessionRecord {
         bytes
     }
 
-    /// Forgets what is done at the front of the queue.
+    /// Removes completed entries from the front of the queue.
     pub(in crate::state) fn trim(&mut self) {
         while self.queue.front().is_some_and(|entry| entry.progress() == Progress::Done) {
             self.queue.pop_front();
@@ -270,7 +270,7 @@ impl SessionRecord {
         }
     }
 
-    /// Appends the unfinished messages among these numbers, at most so many; gives where to go on.
+    /// Appends a limited number of incomplete messages in this range. Returns where to resume.
     pub(in crate::state) fn read(
         &self,
         seqs: Range<u64>,

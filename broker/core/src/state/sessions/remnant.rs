@@ -1,7 +1,7 @@
-//! A very long queue outlives its session for a moment, and is dissolved in slices. Pure.
+//! Incremental cleanup of a removed session's very long queue. Pure.
 //!
-//! Such a *remnant* is a record that has expired, under an identifier that no client can have. So
-//! snapshots hold it like any other, and each expiry takes one slice.
+//! The queue becomes a *remnant*: an expired record under an ID that no client can use. Snapshots
+//! store it like any session, and each expiry operation frees one batch.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl SessionRecord {
 impl Applying<'_> {
     /// Disposes of the queue of a session that was removed.
     pub(super) fn dissolve(&mut self, mut record: SessionRecord) {
-        // An entry that ends many sessions leaves their queues to later ones.
+        // A log entry that removes many sessions defers their queues to later entries.
         let is_spent =
             !record.is_remnant() && self.control.work.of_entry() > 2 * self.store.slice();
         let slice = if is_spent { 0 } else { self.store.at_once };

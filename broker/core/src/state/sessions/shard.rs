@@ -1,4 +1,4 @@
-//! The sessions of one shard, by Client Identifier, user and time. Pure.
+//! One shard of durable sessions, indexed by client ID, user and deadline. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::stored::StoredMessage;
 use crate::topic::LevelIndex;
 use crate::types::{Millis, QoS, SubscriptionId};
 
-/// A message on its way into sessions.
+/// A message being enqueued.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::state) struct Incoming<'a> {
     pub(in crate::state) message: &'a StoredMessage,
@@ -28,7 +28,7 @@ pub(in crate::state) struct Incoming<'a> {
 }
 
 impl<'a> Incoming<'a> {
-    /// A message of which it is known who gets it: no topic has to be matched.
+    /// A message with known recipients, which needs no topic matching.
     pub(in crate::state) const fn addressed(
         message: &'a StoredMessage,
         limits: &'a SessionLimits,
@@ -39,14 +39,14 @@ impl<'a> Incoming<'a> {
     }
 }
 
-/// What became of a message in one shard or group.
+/// The result of enqueueing a message in one shard or group.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(in crate::state) struct KeepCount {
-    /// Sessions that keep it.
+    /// Sessions that enqueued it.
     pub(in crate::state) sessions: u64,
-    /// Sessions that have no room.
+    /// Sessions whose queue was full.
     pub(in crate::state) full: u64,
-    /// Expired messages that made room, and their bytes.
+    /// Expired messages evicted to free capacity, and their bytes.
     pub(in crate::state) expired: u64,
     pub(in crate::state) expired_bytes: u64,
 }
@@ -68,7 +68,7 @@ pub(in crate::state) struct Shard {
     pub(in crate::state) by_user: ByUser,
     /// By time, and then by Client Identifier.
     timers: Sorted<(Millis, Slot)>,
-    /// By slot, whether the client is away. A listing counts these without reading a record.
+    /// Offline flags by slot, so that listings can count without reading records.
     away: Vec<bool>,
 }
 
@@ -93,13 +93,12 @@ impl Shard {
         self.table.at(self.slot_of(client_id)?)
     }
 
-    /// To change anything but the user, the holder and the timers. A snapshot that is being written
-    /// keeps the record as it was.
+    /// Copy-on-write access to a record. Must not be used to change its user, holder or timers.
     pub(in crate::state) fn get_mut(&mut self, client_id: &str) -> Option<&mut SessionRecord> {
         self.table.at_mut(self.slot_of(client_id)?)
     }
 
-    /// To change the holder, or when something is due.
+    /// Modifies a record, including its holder or timers.
     pub(in crate::state) fn change(
         &mut self,
         client_id: &str,
@@ -116,8 +115,7 @@ impl Shard {
         }
     }
 
-    /// Sets a session's user. The text is shared with its identifier or with another session, if
-    /// they are equal.
+    /// Sets a session's user, sharing the string with its client ID or another session if equal.
     pub(super) fn set_user(&mut self, client_id: &str, username: Option<&str>) {
         let Some(slot) = self.slot_of(client_id) else { return };
         let name_at = |slot| self.table.at(slot).and_then(|record| record.username.as_ref());
@@ -172,7 +170,7 @@ impl Shard {
         Some(record)
     }
 
-    /// Whether the slot has a session whose client is away.
+    /// Whether the slot contains an offline session.
     pub(super) fn is_away(&self, slot: Slot) -> bool {
         self.away[slot as usize]
     }
@@ -182,7 +180,7 @@ impl Shard {
         self.iter_after(None)
     }
 
-    /// The sessions behind this Client Identifier, in the same order.
+    /// The sessions after this client ID, in the same order.
     pub(in crate::state) fn iter_after(
         &self,
         id: Option<&str>,
@@ -190,7 +188,7 @@ impl Shard {
         self.table.iter_after(id)
     }
 
-    /// The sessions of these users, and perhaps of others, in an order of this node's own.
+    /// A superset of these users' sessions, in a node-specific order.
     pub(super) fn of_users(
         &self,
         users: &BTreeSet<UserHash>,
@@ -198,19 +196,19 @@ impl Shard {
         self.by_user.slots(users).filter_map(|slot| self.table.at(slot))
     }
 
-    /// When something is due in a session next.
+    /// The earliest session deadline.
     pub(in crate::state) fn next_due(&self) -> Option<Millis> {
         self.timers.first().map(|(at, _)| *at)
     }
 
-    /// A session in which something is due.
+    /// A session whose deadline has passed.
     pub(in crate::state) fn due(&self, now: Millis) -> Option<SessionKey> {
         let (_, slot) = self.timers.first().filter(|(at, _)| *at <= now)?;
         Some(self.table.at(*slot)?.client_id.clone())
     }
 
-    /// Puts a message into the queues of these Subscriptions, in which those of a session stand
-    /// together. `applied` gets the sessions whose worker is to be told, and those that lose messages.
+    /// Enqueues a message for these subscriptions, which must be grouped by session. `applied`
+    /// collects the sessions to notify and those that drop messages.
     pub(in crate::state) fn publish(
         &mut self,
         incoming: &Incoming<'_>,
@@ -256,7 +254,7 @@ fn keep(
         kept.expired_bytes += bytes;
         if messages == 0 || !record.has_room(entry.bytes(), incoming.limits) {
             kept.full += 1;
-            // Another member of a group may have room.
+            // Another group member may have capacity.
             if entry.share().is_none() {
                 record.dropped_full = record.dropped_full.saturating_add(1);
                 applied.note_undelivered(incoming.now, record, [incoming.message], Loss::QueueFull);
@@ -278,8 +276,8 @@ fn keep(
     }
 }
 
-/// What a session's matching Subscriptions make of a message; `None` when it gets none, or one of
-/// QoS 0, which the log does not carry. Spec: MQTT 5.0 section 3.3.4.
+/// The queue entry for a session's matching subscriptions; `None` for no delivery or for QoS 0,
+/// which bypasses the Raft log. Spec: MQTT 5.0 section 3.3.4.
 pub(in crate::state) fn entry(
     client_id: &SessionKey,
     incoming: &Incoming<'_>,

@@ -1,4 +1,4 @@
-//! No step grows with the fleet. These tests count the records that a step touches.
+//! Tests that the records touched per operation do not grow with the number of sessions.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Subscriptions, receivers and delayed messages of the replicated state, for an administrator. A lock
-//! is held for one short step at a time. Pure.
+//! Admin API scans of durable subscriptions, recipients and delayed messages. Locks are held for
+//! one short batch at a time. Pure.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, MutexGuard};
@@ -19,7 +19,7 @@ use crate::types::{Millis, QoS};
 use crate::way::{Fate, Probe, Reception};
 
 impl ReplicatedState {
-    /// Shows the Subscriptions of all sessions from this Client Identifier on.
+    /// Visits the subscriptions of all sessions, starting at client ID `first`.
     pub fn show_subscriptions(&self, first: &str, visitor: &mut impl SubscriptionVisitor) {
         self.sessions.walk(first, |record| {
             let readers = self.consumers.readers_of(record.client_id.as_str());
@@ -30,7 +30,7 @@ impl ReplicatedState {
         });
     }
 
-    /// Whether the client that has this Subscription is connected; `None` if there is no such one.
+    /// Whether the subscriber is connected; `None` if the subscription does not exist.
     #[must_use]
     pub fn is_subscriber_connected(&self, client_id: &str, filter: &str) -> Option<bool> {
         let shard = self.sessions.shard(client_id);
@@ -40,7 +40,7 @@ impl ReplicatedState {
         has_it.then_some(record.holder.is_some())
     }
 
-    /// Shows what the sessions whose clients are away would do with a message.
+    /// Visits a message's predicted outcome for each offline session.
     pub fn show_absent_receivers(
         &self,
         now: Millis,
@@ -56,7 +56,7 @@ impl ReplicatedState {
             }
             let decide = |filter: &str, subscribed: QoS| {
                 let qos = probe.message.qos().min(subscribed);
-                // The state queues whatever the rights say. They are asked when the client returns.
+                // The state queues messages regardless of ACLs, which are checked on reconnection.
                 let client = policy.authorizer(holder.username, holder.client_id);
                 let denial = Fate::unless_allowed(&client, Action::Receive, topic).or_else(|| {
                     Fate::unless_allowed(&client, Action::Subscribe, filter)
@@ -76,7 +76,7 @@ impl ReplicatedState {
         });
     }
 
-    /// Why a session would not keep a message of QoS 1 or 2.
+    /// Why a session would not enqueue a QoS 1 or 2 message.
     pub(crate) fn refusal(&self, now: Millis, client_id: &str, probe: &Probe) -> Option<Fate> {
         self.refusal_of(now, self.sessions.shard(client_id).get(client_id)?, probe)
     }
@@ -92,7 +92,7 @@ impl ReplicatedState {
         (!has_room).then_some(Fate::QueueFull)
     }
 
-    /// Shows some delayed messages from `first` on, and returns the key of the next one.
+    /// Visits a batch of delayed messages starting at `first`, and returns the next key.
     pub fn show_delayed(
         &self,
         first: DelayedKey,
@@ -107,23 +107,23 @@ impl ReplicatedState {
     }
 }
 
-/// How much one shard holds.
+/// The totals of one shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShardTotals {
     /// Sessions.
     pub sessions: u64,
-    /// Those whose client is connected somewhere.
+    /// Connected sessions.
     pub connected: u64,
     /// Subscriptions.
     pub subscriptions: u64,
-    /// Messages that wait or are on their way.
+    /// Queued and in-flight messages.
     pub messages: u64,
     /// Their bytes, counted in each session.
     pub bytes: u64,
 }
 
 impl SessionStore {
-    /// How much each shard holds, by its number. It reads every session, in short steps.
+    /// The totals of each shard, in order. Reads every session, in batches.
     pub fn shard_totals(&self) -> impl ExactSizeIterator<Item = ShardTotals> + '_ {
         let mut all = [ShardTotals::default(); SHARDS];
         self.scan(|number, _, record| {
@@ -154,15 +154,15 @@ impl SessionStore {
                 }
             }
             let next = records.next().map(|record| record.client_id.as_str().to_owned());
-            // A visitor may read a whole queue, so a long one is shown without the lock.
+            // A visitor may read a whole queue, so release the lock for a long one.
             drop(records);
             drop(shard);
             long.map_or(Some(0), |record| visit(&record)).and(next)
         });
     }
 
-    /// Takes steps in each of these shards, until one returns no cursor. The shards take turns, because
-    /// a lock that is taken again at once starves those who wait.
+    /// Runs batches on each shard until it returns no cursor. Shards are interleaved, because
+    /// immediately reacquiring a lock starves its waiters.
     pub(in crate::state) fn in_turns<C: Clone>(
         &self,
         shards: impl Iterator<Item = usize>,
@@ -175,7 +175,7 @@ impl SessionStore {
         }
     }
 
-    /// Shows each session with the number of its shard, in the order that memory is read fastest.
+    /// Visits each session with its shard number, in memory order for speed.
     pub(super) fn scan(&self, mut visit: impl FnMut(usize, Slot, &SessionRecord)) {
         self.in_turns(0..SHARDS, 0, |number, shard, first: Slot| {
             let end = shard.table.slot_count().min(first as usize + STEP_WORK);

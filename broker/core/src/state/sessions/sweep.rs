@@ -1,7 +1,7 @@
-//! Very many sessions lose their broker, or their user: a *sweep* deals with them in slices. Pure.
+//! Batched cleanup of very many sessions after a broker failure or a user change. Pure.
 //!
-//! The entry with the cause notes it. Later entries of the leader walk all sessions, in the order of
-//! shards and Client Identifiers. A sweep concerns only connections from before its cause.
+//! The triggering entry records the cause. Later entries from the leader scan all sessions, in
+//! shard and client ID order. A cleanup affects only connections that predate its cause.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ use crate::state::work::{CHANGE, LOOK, copy_of};
 use crate::state::{Applying, Ready, ReplicatedState, SHARDS, SessionKey};
 use crate::types::NodeId;
 
-/// While so many sweeps wait, a further change of users ends its sessions at once.
+/// Maximum pending cleanups. Beyond it, a user change removes its sessions immediately.
 const SWEEPS_MAX: usize = 64;
 
-/// A sweep with more names is not joined with the next one, which would copy them.
+/// A cleanup with more names is not merged into the next, which would copy them.
 const NAMES_JOINED_MAX: usize = 4_096;
 
-/// Sessions that are looked at under one lock.
+/// Sessions scanned per lock acquisition.
 const PORTION: usize = 128;
 
-/// The sweeps that are not finished. A snapshot holds this form.
+/// The pending cleanups. Persisted in snapshots.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::state) struct Sweeps {
     /// The first one is under way.
@@ -43,11 +43,11 @@ struct Sweep {
     cursor: Cursor,
 }
 
-/// How far a walk over the sessions has come.
+/// The position of a session scan.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::state) struct Cursor {
     pub(in crate::state) shard: usize,
-    /// The last session of that shard that it has passed.
+    /// The last session scanned in that shard.
     passed: Option<SessionKey>,
 }
 
@@ -56,7 +56,7 @@ impl Cursor {
         self.passed.as_ref().map(SessionKey::as_str)
     }
 
-    /// Moves behind a session, or without one to the next shard.
+    /// Advances past a session or, given `None`, to the next shard.
     pub(super) fn pass(&mut self, session: Option<SessionKey>) {
         self.shard += usize::from(session.is_none());
         self.passed = session;
@@ -65,18 +65,18 @@ impl Cursor {
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 enum Cause {
-    /// This process and the node's earlier ones are gone. Their sessions lose the connection.
+    /// This process and the node's earlier ones have terminated. Their sessions are detached.
     Gone { node: NodeId, start: u64 },
-    /// The policy has changed for these users, or for all. Sessions end that it doesn't admit. Those
-    /// of the `barred` names end even if the name is admitted again meanwhile.
+    /// The policy changed for these users, or for all. Sessions that it no longer admits are
+    /// removed. Sessions of `barred` users are removed even if the name is readmitted meanwhile.
     ShutOut { users: Option<BTreeSet<String>>, barred: BTreeSet<String> },
     /// The user is erased. Its sessions end.
     Forgotten { name: String },
 }
 
 impl Sweep {
-    /// Whether the sweep of the next policy can do this one's work too. It can't if a barred name is
-    /// admitted again, since it would end that name's new sessions.
+    /// Whether this cleanup can merge into that of the next policy. It cannot if a barred name is
+    /// readmitted, since it would remove that user's new sessions.
     fn can_begin_later(&self, policy: &Policy) -> bool {
         let Cause::ShutOut { users, barred } = &*self.cause else { return false };
         let is_still_barred = |name: &String| match policy.client(name) {
@@ -119,7 +119,7 @@ impl Sweeps {
         self.waiting.is_empty()
     }
 
-    /// Whether a sweep detaches the sessions of this process.
+    /// Whether a pending cleanup detaches the sessions of this process.
     pub(in crate::state) fn is_leaving(&self, process: (NodeId, u64)) -> bool {
         self.waiting.iter().any(|sweep| {
             matches!(*sweep.cause, Cause::Gone { node, start } if node == process.0 && start >= process.1)
@@ -172,7 +172,7 @@ impl ReplicatedState {
         control.wake_keeper();
     }
 
-    /// Whether these users, or all, have too many sessions for one step, and a sweep can begin.
+    /// Whether these users (or all) have too many sessions for one batch, and a cleanup can start.
     fn needs_sweep(
         &self,
         control: &Control,
@@ -194,8 +194,7 @@ impl ReplicatedState {
             && users.is_none_or(|users| (0..SHARDS).map(|at| count(users, at)).sum::<usize>() > few)
     }
 
-    /// Ends sessions at once, without their wills. It asks about those within `impact`, and perhaps
-    /// about others.
+    /// Removes sessions immediately, dropping their wills. Tests at least those within `impact`.
     pub(in crate::state) fn end_sessions_of(
         &self,
         impact: &Impact,
@@ -227,7 +226,7 @@ impl ReplicatedState {
 }
 
 impl Applying<'_> {
-    /// The connections of this process, and of the node's earlier ones, are gone.
+    /// Detaches the connections of this process and of the node's earlier processes.
     pub(in crate::state) fn process_gone(&mut self, node: NodeId, start: u64) {
         self.dismiss_members(|holder| holder.node == node && holder.start <= start);
         self.dismiss_from_groups(node, start);
@@ -246,7 +245,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Leaves the erasure of a user's sessions to a sweep, if they are many.
+    /// Defers the erasure of a user's sessions to a bulk cleanup if there are many.
     pub(in crate::state) fn forgets_later(&mut self, name: &str) -> bool {
         let cause = Cause::Forgotten { name: name.to_owned() };
         if self.control.sweeps.waiting.iter().any(|sweep| *sweep.cause == cause) {
@@ -261,7 +260,7 @@ impl Applying<'_> {
         are_many
     }
 
-    /// Ends a session now if a sweep would end it later. Nobody may resume it or get its will.
+    /// Removes a session now if a pending cleanup would, so it cannot resume or publish its will.
     pub(in crate::state) fn end_if_doomed(&mut self, client_id: &str) {
         let ends = |sweep: &Sweep| {
             !matches!(*sweep.cause, Cause::Gone { .. })
@@ -278,8 +277,8 @@ impl Applying<'_> {
         }
     }
 
-    /// Drops the will of a dead broker's client that is back before its turn. `is_back` gets the user
-    /// of the session.
+    /// Drops the will of a failed broker's client that reconnects before the cleanup reaches it.
+    /// `is_back` receives the session's user.
     pub(super) fn spare_will(&self, client_id: &str, is_back: impl Fn(Option<&str>) -> bool) {
         let sweeps = &self.control.sweeps.waiting;
         if !sweeps.is_empty()
@@ -291,7 +290,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Takes the first sweep further by so much work.
+    /// Advances the first cleanup within the `work` budget.
     pub(in crate::state) fn sweep(&mut self, work: u64) {
         let Some(mut sweep) = self.control.sweeps.waiting.first().cloned() else { return };
         let end = self.control.work.total.saturating_add(work);
@@ -306,7 +305,7 @@ impl Applying<'_> {
         }
     }
 
-    /// Deals with the next few sessions of a shard, and returns the last of them.
+    /// Processes the next few sessions of a shard, and returns the last.
     fn sweep_portion(&mut self, sweep: &Sweep, end: u64) -> Option<SessionKey> {
         let shard = self.store.sessions.shard_at(sweep.cursor.shard);
         let records: Vec<_> = shard.iter_after(sweep.cursor.passed()).take(PORTION).collect();
@@ -320,7 +319,7 @@ impl Applying<'_> {
         for (key, holder, copy) in meant {
             self.end_if_doomed(key.as_str());
             if let (Cause::Gone { .. }, Some(holder)) = (&*sweep.cause, holder) {
-                // The process may live after all, and only be out of reach.
+                // The process may be alive and merely unreachable.
                 self.applied.ready.push(Ready { holder, client_id: key.clone() });
                 self.part(key.as_str(), None, Farewell::default(), &[]);
                 self.control.work.total += CHANGE + copy;

@@ -1,4 +1,4 @@
-//! A fleet loses its broker or its user.
+//! Tests for bulk cleanup after a broker failure or a user's removal.
 
 use broker_policy::{Impact, Policy};
 

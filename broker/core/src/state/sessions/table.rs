@@ -1,4 +1,4 @@
-//! The records of sessions, in pages that a snapshot shares until they change. Pure.
+//! The table of session records, in copy-on-write pages shared with snapshots. Pure.
 
 use std::sync::Arc;
 
@@ -7,16 +7,16 @@ use crate::session::SubscriptionState;
 use crate::sorted::Sorted;
 use crate::state::{SHARDS, shard_of};
 
-/// Records in a page. The first change after a snapshot copies so many pointers.
+/// Records per page. The first write after a snapshot copies this many pointers.
 const PAGE: usize = 32;
 
-/// A session's number in its shard, for as long as it lasts. It differs between brokers, so nothing
-/// that is replicated may depend on it.
+/// A session's stable index in its shard. It differs between brokers, so replicated state must not
+/// depend on it.
 pub(in crate::state) type Slot = u32;
 
 #[cfg(test)]
 thread_local! {
-    /// How often this thread has looked at a record.
+    /// Number of record accesses by this thread.
     pub(in crate::state) static LOOKS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
@@ -36,7 +36,7 @@ impl Table {
         self.pages.get(slot as usize / PAGE)?[slot as usize % PAGE].as_ref()
     }
 
-    /// A snapshot that is being written keeps the record as it was.
+    /// Copy-on-write: a snapshot in progress keeps the old record.
     pub(in crate::state) fn at_mut(&mut self, slot: Slot) -> Option<&mut SessionRecord> {
         self.cell(slot).as_mut().map(Arc::make_mut)
     }
@@ -78,7 +78,7 @@ impl Table {
         self.cell(slot).take()
     }
 
-    /// The slots behind this Client Identifier, in the order of identifiers.
+    /// The slots after this client ID, in client ID order.
     pub(in crate::state) fn slots_after(
         &self,
         id: Option<&str>,
@@ -86,7 +86,7 @@ impl Table {
         self.order.behind(&|slot| id.is_some_and(|id| self.id(*slot) <= id)).copied()
     }
 
-    /// Their sessions.
+    /// The sessions after this client ID, in client ID order.
     pub(in crate::state) fn iter_after(
         &self,
         id: Option<&str>,
@@ -119,7 +119,7 @@ impl Records {
     }
 }
 
-/// Frees equal texts at once. Later they would leave holes between those that stay.
+/// Deduplicates equal strings immediately. Freeing them later would fragment the heap.
 fn share_texts(record: &mut SessionRecord, neighbour: &SessionRecord) {
     if record.username == neighbour.username {
         record.username.clone_from(&neighbour.username);

@@ -1,5 +1,5 @@
-//! Durable sessions as they stand at the first feature level, and stood before there were levels: all
-//! messages in front of the sessions, `[u64 messages]`, then per message `[u32 length][message]`. Pure.
+//! The legacy snapshot layout of durable sessions, used up to feature level 1. All messages precede
+//! the sessions: `[u64 messages]`, then per message `[u32 length][message]`. Pure.
 
 use std::io;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::state::sessions::entry::Entry;
 use crate::stored::{Cache, MessageStore, Sink};
 
 impl ReplicatedSnapshot {
-    /// Writes the sessions for members that may know no other layout.
+    /// Writes the sessions for members that may support no newer layout.
     pub(crate) fn write_earlier(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.control)?;
         let queues = || self.records.iter().flat_map(|record| record.queue.iter());
         let messages = || queues().filter_map(Entry::stored);
-        // Numbered anew each time, and always alike.
+        // Messages are renumbered each time, deterministically.
         let mut all = Places::default();
         let count = messages().filter(|message| all.of(message).1).count();
         sink.put(&(count as u64).to_le_bytes())?;
@@ -41,8 +41,7 @@ impl ReplicatedSnapshot {
         self.write_delayed(sink)
     }
 
-    /// Reads the sessions, and leaves what is behind them. The first versions had no delayed
-    /// messages.
+    /// Reads the sessions, leaving trailing bytes. The first versions had no delayed messages.
     pub(crate) fn decode_earlier(bytes: &mut Bytes, has_delayed: bool) -> Option<Self> {
         let control = take(bytes)?;
         let count = bytes.try_get_u64_le().ok()?;

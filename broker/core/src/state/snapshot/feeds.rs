@@ -1,9 +1,9 @@
-//! Feeds in a snapshot. Pure.
+//! The snapshot encoding of feeds. Pure.
 //!
-//! Each part is `[u32 length][postcard]`: serial, site, last number and count of feeds; per feed its head and
-//! count of messages; per message its number, lane and place among all messages of feeds. A message
-//! itself follows the first part that names its place. With links, a list follows each head instead: the
-//! step to each number, the lane and the link.
+//! Each part is `[u32 length][postcard]`: serial, site, last number and feed count; per feed its
+//! head and message count; per message its number, lane and index among all feed messages. A
+//! message body follows the first part that refers to it. With links, a list follows each head
+//! instead: each message's number delta, lane and link.
 
 use std::io;
 
@@ -60,7 +60,7 @@ pub(super) fn read(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Opt
     FeedsState { serial, site, last_number, feeds }.checked()
 }
 
-/// How far each feed has been filled from a stream. It follows the streams.
+/// Writes each feed's stream position. This section follows the streams.
 pub(super) fn write_places(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
     state.feeds.iter().try_for_each(|feed| sink.put_part(&feed.place))
 }

@@ -1,4 +1,4 @@
-//! What stands in a snapshot of a session. Pure data.
+//! The snapshot encoding of a session. Pure data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::types::{Claim, ClientId, Millis, NodeId, PacketId, QoS, SubscriptionI
 pub(super) struct ControlForm {
     pub(super) attachments: u64,
     pub(super) proposers: BTreeMap<NodeId, Proposer>,
-    /// Who got a message of each group last.
+    /// Each group's previous recipient.
     pub(super) turns: Turns,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct EntryForm {
     progress: Progress,
     qos: QoS,
     retain: bool,
-    /// Place among the messages.
+    /// The index among the snapshot's messages.
     message: Option<u32>,
     subscription_ids: Vec<SubscriptionId>,
     share: Option<Arc<str>>,
@@ -88,7 +88,7 @@ pub(super) struct ClaimedForm {
     pub(super) claim: Claim,
 }
 
-/// The form of a session; `places` are those of its messages, in order.
+/// Converts a session for a snapshot. `places` are its messages' indexes, in order.
 pub(super) fn form_of(record: &SessionRecord, places: &[Option<u32>]) -> RecordForm {
     let queue = record.queue.iter().zip(places).map(|(entry, place)| EntryForm::of(entry, *place));
     RecordForm {
@@ -112,7 +112,7 @@ pub(super) fn form_of(record: &SessionRecord, places: &[Option<u32>]) -> RecordF
     }
 }
 
-/// The session of a form; `None` where it names a message that there is not.
+/// Restores a session. Returns `None` if it refers to a missing message.
 pub(super) fn record_of(form: RecordForm, messages: &[StoredMessage]) -> Option<SessionRecord> {
     let mut record = SessionRecord::new(form.client_id);
     for entry in form.queue {

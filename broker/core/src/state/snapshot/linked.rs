@@ -1,6 +1,7 @@
-//! A session's queue in a snapshot that leaves the messages in their segments. Pure.
+//! The snapshot encoding of a queue as links to messages in segment files. Pure.
 //!
-//! The queue is a list of steps. Most messages are delivered like the one before, and take four bytes.
+//! The queue is a list of steps. Most messages have the same delivery options as the previous one,
+//! and take four bytes.
 
 use std::io;
 

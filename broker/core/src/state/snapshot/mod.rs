@@ -1,16 +1,16 @@
-//! The replicated state as of one moment, and as bytes. Pure.
+//! Snapshots of the replicated state, and their encoding. Pure.
 //!
 //! Layout, little endian: `[u32 length][control][u64 sessions]`, then per session `[u32 messages]`,
-//! those messages, which no session before it has, as they stand in files (`stored/record.rs`), and
-//! `[u32 length][session]`, from feature level 3 on with its claim behind it; a session's queue names a
-//! message by its place among all of them.
-//! Behind the sessions stand the delayed messages: `[u64 last number][u64 messages]`, then per
-//! message `[u32 length][message]`. What has a length in front is postcard. From feature level 5 on, the
-//! feeds follow (`feeds.rs`), and from level 7 on `[u32 length][broadcasts][u32 length][sweeps]` and the
-//! kept wills (`wills/table.rs`). Level 8 adds the streams (`streams/snapshot.rs`) and their readers.
-//! From level 8 on, `[u32 length][idempotency keys]` stands before the wills.
+//! the messages that no earlier session has, in file format (`stored/record.rs`), and `[u32
+//! length][session]`, with its claim from feature level 3. Queues refer to messages by global
+//! index. Delayed messages follow: `[u64 last number][u64 messages]`, then per message `[u32
+//! length][message]`. Length-prefixed parts are postcard. Level 5 appends the feeds (`feeds.rs`),
+//! and level 7 `[u32 length][broadcasts][u32 length][cleanups]` and the wills (`wills/table.rs`).
+//! Level 8 adds the streams (`streams/snapshot.rs`) and their readers, and `[u32
+//! length][idempotency keys]` before the wills.
 //!
-//! With links, a session has no messages in front and an empty queue. Its queue follows it (`linked.rs`).
+//! With links, a session has no preceding messages and an empty queue. The actual queue follows it
+//! (`linked.rs`).
 
 mod earlier;
 mod feeds;
@@ -98,7 +98,7 @@ impl ReplicatedState {
         }
     }
 
-    /// Builds what [`Self::swap`] needs. It takes long, and locks no session.
+    /// Builds the input of [`Self::swap`]. Slow, but locks no session.
     pub(crate) fn prepare(&self, snapshot: ReplicatedSnapshot) -> PreparedSnapshot {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
         let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, .. } = snapshot;
@@ -126,8 +126,7 @@ impl ReplicatedState {
         PreparedSnapshot { control, shards, index, feeds, streams, reading, wills }
     }
 
-    /// Replaces everything, and returns the earlier state. Whoever asks for routes meanwhile gets
-    /// those of before.
+    /// Replaces the state and returns the old one. Concurrent route lookups see the old routes.
     pub(crate) fn swap(&self, prepared: PreparedSnapshot) -> Garbage {
         let PreparedSnapshot { mut control, mut shards, mut index, mut wills, .. } = prepared;
         let mut current = self.control();
@@ -149,7 +148,7 @@ impl ReplicatedState {
         Box::new((control, shards, index, wills, streams, reading, feeds))
     }
 
-    /// Replaces everything by a snapshot's.
+    /// Replaces the state with a snapshot.
     #[cfg(test)]
     pub(crate) fn install(&self, snapshot: ReplicatedSnapshot) {
         self.swap(self.prepare(snapshot));

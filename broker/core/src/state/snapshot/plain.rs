@@ -1,4 +1,4 @@
-//! Durable sessions as plain values, for the exchange with other brokers' files. Pure.
+//! Durable sessions as plain values, for import and export. Pure.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use crate::types::{Millis, QoS};
 pub struct PlainSession {
     /// Its Subscriptions and messages. The messages have QoS 1 or 2.
     pub state: SessionState,
-    /// When it ends; [`Millis::NEVER`] if it doesn't, or if its client was connected.
+    /// The expiry time; [`Millis::NEVER`] if it never expires or its client was connected.
     pub expires_at: Millis,
 }
 
 impl PlainSession {
-    /// Most messages of a session. A snapshot leaves out later ones.
+    /// Maximum messages per session. A snapshot omits the rest.
     pub const MESSAGES_MAX: usize = SPAN_MAX;
 }
 
-/// Messages by address, so that a message of many queues is kept once.
+/// Messages by address, so that a message in many queues is stored once.
 type Shared = (HashMap<*const Message, StoredMessage>, Cache);
 
 impl ReplicatedSnapshot {
@@ -72,7 +72,7 @@ fn record(session: &PlainSession, shared: &mut Shared) -> SessionRecord {
     let empty = |progress| Entry::restored(None, progress, QoS::ExactlyOnce, false);
     let mut room = SPAN_MAX.saturating_sub(state.in_flight.len() + state.queue.len());
     for sent in &state.in_flight {
-        // The place in the queue is the Packet Identifier, which the client may know already.
+        // The queue position determines the Packet Identifier, which the client may already know.
         let next = usize::from(packet_id_of(record.next_seq()).get());
         let gap = (usize::from(sent.packet_id.get()) + SPAN_MAX - next) % SPAN_MAX;
         if gap <= room {

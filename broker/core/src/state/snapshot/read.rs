@@ -1,4 +1,4 @@
-//! Reads durable sessions. Their messages stay in the file. Pure.
+//! Decodes the replicated state from a snapshot. Queued messages stay in the file. Pure.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::state::sessions::record::SessionRecord;
 use crate::stored::{RangeReader, Source};
 
 impl ReplicatedSnapshot {
-    /// Reads what [`Self::write`] wrote at this feature level, and leaves what is behind it. `None` for
-    /// anything else.
+    /// Reads the output of [`Self::write`] for this feature level, leaving trailing bytes. Returns
+    /// `None` if it is invalid.
     pub(crate) fn read(
         reader: &mut RangeReader<'_>,
         source: &mut Source<'_>,

@@ -1,4 +1,4 @@
-//! Writes durable sessions. Pure.
+//! Encodes the replicated state into a snapshot. Pure.
 
 use std::collections::HashMap;
 use std::io;
@@ -8,7 +8,7 @@ use super::form::{ClaimedForm, form_of};
 use crate::cluster_state::Feature;
 use crate::stored::{MessageKey, Sink, StoredMessage};
 
-/// Places of messages that may stand in more than one queue.
+/// The indexes of messages that may be in several queues.
 #[derive(Default)]
 pub(super) struct Places {
     shared: HashMap<MessageKey, u32>,
@@ -16,10 +16,10 @@ pub(super) struct Places {
 }
 
 impl Places {
-    /// The message's place, and whether it is a new one.
+    /// The message's index, and whether it was newly assigned.
     pub(super) fn of<Tag>(&mut self, message: &StoredMessage<Tag>) -> (u32, bool) {
         let next = self.next;
-        // Most messages stand in one queue: those are not looked up.
+        // Most messages are in only one queue, and need no lookup.
         let place = match message.is_shared() {
             true => *self.shared.entry(message.key()).or_insert(next),
             false => next,
@@ -30,7 +30,7 @@ impl Places {
 }
 
 impl ReplicatedSnapshot {
-    /// Writes the sessions as they stand at this feature level.
+    /// Writes the sessions in the layout of this feature level.
     pub(crate) fn write(&self, sink: &mut Sink<'_>, feature_level: u16) -> io::Result<()> {
         let has_claims = Feature::Claims.is_in(feature_level);
         sink.put_part(&self.control)?;

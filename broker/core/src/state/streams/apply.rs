@@ -8,7 +8,7 @@ use crate::router::Message;
 use crate::state::{Applying, MessageForm, OperationOutcome, ReplicatedState};
 
 impl ReplicatedState {
-    /// The streams that want a client's message, and whether each has room for it. Nothing is stored.
+    /// Dry run: the streams that match a client's message, and whether each has capacity.
     #[must_use]
     pub fn try_streams(&self, stamp: &Stamp, message: &Message) -> BTreeMap<String, bool> {
         match message.topic() {
@@ -42,7 +42,7 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// Whether a stream wants the message and has no room for it. That stream counts the refusal.
+    /// Whether a matching stream is full. That stream counts the rejection.
     pub(in crate::state) fn is_refused_by_stream(
         &self,
         topic: &str,
@@ -52,7 +52,7 @@ impl Applying<'_> {
         !self.store.streams().admit(topic, stamp, message)
     }
 
-    /// Appends a message to its streams, and stamps it with its identifier. False if none keeps it.
+    /// Appends a message to its streams and assigns its ID. Returns false if none stores it.
     pub(in crate::state) fn append(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! Streams in the state machine.
+//! Tests for streams in the state machine.
 
 use std::borrow::Cow;
 use std::ops::Range;

@@ -1,6 +1,6 @@
-//! Sealed messages of a stream. Pure.
+//! Chunks: sealed runs of a stream's messages. Pure.
 //!
-//! The head is replicated. Where the body lies, and whether it is whole, is each broker's own matter.
+//! The head is replicated. The body's location and health are local to each broker.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -13,7 +13,7 @@ use crate::router::Message;
 use crate::state::store::lock;
 use crate::stored::{MessageLost, MessageStore, StoredMessage, is_damage};
 
-/// What all brokers know of a chunk. Snapshots and requests to peers hold this form.
+/// A chunk's replicated metadata, also used in snapshots and peer requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ChunkHead {
     /// The offset of its first message.
@@ -50,9 +50,9 @@ impl ChunkHead {
 pub enum Health {
     /// No read has failed.
     Whole,
-    /// It waits for a peer's copy, and so do its readers.
+    /// The chunk awaits repair from a peer, and its readers wait.
     Damaged,
-    /// No broker has it. Readers pass over it.
+    /// No broker has a copy. Readers skip it.
     Lost,
 }
 
@@ -73,7 +73,7 @@ struct Local {
     health: Health,
     /// Whether it is in the loader's queue.
     is_wanted: bool,
-    /// The segment that it was damaged in, until somebody asks.
+    /// The segment in which damage was found, until that is reported.
     damaged_in: Option<u64>,
 }
 
@@ -114,7 +114,7 @@ impl Chunk {
         lock(&self.local).health
     }
 
-    /// The segment in which a read found it damaged. Only the first caller learns it.
+    /// Takes the ID of the segment in which a read found damage.
     #[must_use]
     pub fn take_damaged_segment(&self) -> Option<u64> {
         lock(&self.local).damaged_in.take()
@@ -124,7 +124,7 @@ impl Chunk {
         lock(&self.local).stored.as_ref()?.segment()
     }
 
-    /// Names it for a peer's [`StreamStore::chunk`](super::StreamStore::chunk).
+    /// The key for a peer's [`StreamStore::chunk`](super::StreamStore::chunk).
     #[must_use]
     pub fn key(&self) -> Vec<u8> {
         postcard::to_stdvec(&(self.stream(), self.head)).unwrap_or_default()
@@ -139,14 +139,14 @@ impl Chunk {
         local.loaded.upgrade().or_else(|| local.stored.as_ref()?.in_memory())
     }
 
-    /// False if the loader knows of it already, or can't help.
+    /// Marks the chunk for loading. Returns false if it is already queued or cannot be loaded.
     pub(super) fn want(&self) -> bool {
         let mut local = lock(&self.local);
         local.health == Health::Whole && !std::mem::replace(&mut local.is_wanted, true)
     }
 
-    /// Reads the body from its file, if it is in one. Readers find it while the result lives.
-    /// After a failure the chunk is no longer [`Health::Whole`].
+    /// Loads the body, from disk if necessary. It stays available to readers until the result is
+    /// dropped. After a failure, the chunk is no longer [`Health::Whole`].
     pub(super) fn load(&self) -> Result<Body, MessageLost> {
         let Some(stored) = self.stored() else {
             let source = io::ErrorKind::NotFound.into();
@@ -167,7 +167,7 @@ impl Chunk {
         Ok(Body(body))
     }
 
-    /// Takes a peer's copy. False if it is another one.
+    /// Installs a peer's copy. Returns false if it does not match this chunk.
     pub(super) fn replace(&self, body: &[u8], messages: &dyn MessageStore) -> bool {
         let is_same = ChunkHead::of(self.head.first, body) == self.head;
         if is_same {
@@ -193,7 +193,7 @@ impl Chunk {
 pub struct Body(pub(super) Arc<Message>);
 
 impl Body {
-    /// The same on all brokers.
+    /// The encoded body, identical on all brokers.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         self.0.frame()

@@ -1,4 +1,4 @@
-//! Finds the chunks that this broker can't read, and takes its peers' copies. Pure.
+//! Detects damaged stream chunks, and repairs them with copies from peers. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::chunk::ChunkHead;
 use super::{Body, Chunk, Health, StreamStore, StreamsState};
 use crate::stored::{MessageLost, MessageStore};
 
-/// Lets a backup go on after it has met damage.
+/// Lets a backup wait for the repair of a damaged chunk.
 pub trait AwaitRepair: std::fmt::Debug + Send + Sync {
     /// Blocks while the chunk is [`Health::Damaged`], for a limited time.
     fn await_repair(&self, chunk: &Chunk);
@@ -20,7 +20,7 @@ impl StreamsState {
         self.streams.iter().flat_map(|stream| stream.chunks.values())
     }
 
-    /// Reads the chunks in these segments. The damaged ones let go of their places there.
+    /// Verifies the chunks in these segments. Damaged chunks release their segment slots.
     pub(crate) fn check(&self, segments: &BTreeSet<u64>) {
         for chunk in self.chunks() {
             if chunk.segment().is_some_and(|segment| segments.contains(&segment)) {
@@ -32,7 +32,7 @@ impl StreamsState {
 }
 
 impl StreamStore {
-    /// Reads a chunk, and has it repaired if that fails. Blocks.
+    /// Reads a chunk, and requests a repair on failure. Blocks.
     ///
     /// # Errors
     /// This broker's copy can't be read.
@@ -47,7 +47,7 @@ impl StreamStore {
         loaded
     }
 
-    /// Says that [`Self::find_damaged`] may find more.
+    /// Signals that [`Self::find_damaged`] may have new results.
     pub fn look_for_damage(&self) {
         if !self.is_empty() {
             self.doubts.raise();
@@ -59,7 +59,7 @@ impl StreamStore {
         self.doubts.poll(seen, waker)
     }
 
-    /// The chunks that are known to be damaged or lost. It looks at every chunk, but reads no file.
+    /// The chunks known to be damaged or lost. Scans every chunk, but reads no file.
     #[must_use]
     pub fn find_damaged(&self) -> Vec<Arc<Chunk>> {
         let state = self.snapshot();
@@ -75,20 +75,20 @@ impl StreamStore {
         self.damaged.load(Relaxed)
     }
 
-    /// How many chunks this process has got from its peers.
+    /// Number of chunks that this process has repaired from peers.
     #[must_use]
     pub fn repaired(&self) -> u64 {
         self.repaired.load(Relaxed)
     }
 
-    /// The chunk that a peer names by [`Chunk::key`].
+    /// Looks up a chunk by a peer's [`Chunk::key`].
     #[must_use]
     pub fn chunk(&self, key: &[u8]) -> Option<Arc<Chunk>> {
         let (name, head): (&str, ChunkHead) = postcard::from_bytes(key).ok()?;
         self.inner().state.get(name)?.chunks.get(&head.end()).filter(|it| it.head == head).cloned()
     }
 
-    /// Takes a peer's copy of a chunk. False if these are other bytes.
+    /// Installs a peer's copy of a chunk. Returns false if it does not match.
     pub fn repair(&self, chunk: &Chunk, body: &[u8], messages: &dyn MessageStore) -> bool {
         let is_repaired = chunk.replace(body, messages);
         self.repaired.fetch_add(is_repaired.into(), Relaxed);
@@ -96,7 +96,7 @@ impl StreamStore {
         is_repaired
     }
 
-    /// No peer has the chunk, so readers pass over it. False if its file may be readable again later.
+    /// Marks a chunk that no peer has as lost. Returns false if its file may become readable again.
     pub fn give_up(&self, chunk: &Chunk) -> bool {
         let is_lost = chunk.give_up();
         self.changes.raise();

@@ -1,7 +1,7 @@
-//! Streams: the messages of some topics, in one order and within a retention. Pure; workers read them
+//! Streams: ordered message logs for sets of topics, with retention limits. Pure; workers read them
 //! while the cluster thread writes. See ADR 23.
 //!
-//! `write` has what log entries do, `read` what readers and the loader do, and `damage` the repairs.
+//! `write` applies log entries, `read` serves readers and the loader, and `repair` handles damage.
 
 mod apply;
 #[cfg(test)]
@@ -34,13 +34,13 @@ use crate::topic::FilterTrie;
 use signal::Signal;
 use stream::Stream;
 
-/// The User Property that tells a reader a message's identifier.
+/// The User Property that carries a message's ID to readers.
 pub(crate) const ID_PROPERTY: &str = "stream-id";
 
-/// The offsets that a stream has.
+/// A stream's offset range.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Bounds {
-    /// Tells a stream from earlier ones of its name. Each counts its offsets from 0.
+    /// Distinguishes a stream from earlier ones with the same name. Each starts at offset 0.
     pub incarnation: u64,
     /// The offset of the oldest message.
     pub first: u64,
@@ -50,7 +50,7 @@ pub struct Bounds {
     pub last_id: u64,
 }
 
-/// What a stream holds. The same on all brokers.
+/// A stream's statistics, identical on all brokers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StreamStats {
     /// Its offsets.
@@ -63,7 +63,7 @@ pub struct StreamStats {
     pub bytes_max: u64,
     /// The identifier of the oldest.
     pub oldest_id: Option<u64>,
-    /// Messages that found no room.
+    /// Messages rejected for lack of capacity.
     pub refused: u64,
     /// Whether it was too full for the latest message, and still is.
     pub is_refusing: bool,
@@ -97,7 +97,7 @@ struct Inner {
     state: StreamsState,
     /// Positions in [`StreamsState::streams`]; `None` without streams.
     filters: Option<Arc<FilterTrie<usize>>>,
-    /// The positions for the latest topic. It is kept for its memory.
+    /// Scratch buffer for the indexes of the matching streams.
     matched: Vec<usize>,
 }
 
@@ -106,13 +106,13 @@ struct Inner {
 pub struct StreamStore {
     inner: Mutex<Inner>,
     has_streams: AtomicBool,
-    /// Readers are yet to hear of the batch that is being applied.
+    /// Whether readers must be notified at the end of the current batch.
     has_news: AtomicBool,
     changes: Signal,
     /// Chunks for the loader, and its signal.
     wanted: Mutex<VecDeque<Weak<Chunk>>>,
     wishes: Signal,
-    /// Rises when a chunk may need a repair.
+    /// Signalled when a chunk may need repair.
     doubts: Signal,
     damaged: AtomicU64,
     repaired: AtomicU64,
@@ -152,7 +152,7 @@ impl StreamStore {
         })
     }
 
-    /// Rises whenever [`Self::read`] may give another answer. Take it before the read.
+    /// Increases whenever the result of [`Self::read`] may change. Load it before reading.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes.count()

@@ -1,4 +1,4 @@
-//! What a reader gets of a stream. Pure.
+//! The results of a stream read: pages and their messages. Pure.
 
 use std::sync::Arc;
 
@@ -10,29 +10,29 @@ use crate::router::{Message, decode_at_rest};
 use crate::state::MessageForm;
 use crate::types::{Millis, NodeId, QoS};
 
-/// What a stream has at an offset.
+/// The result of reading a stream at an offset.
 #[derive(Debug, Clone)]
 pub enum Read {
-    /// The messages from there on, or the first of them.
+    /// A page of messages starting at the offset.
     Page(Page),
-    /// Nothing yet.
+    /// The end of the stream.
     End,
-    /// The message is on its way from the disk or from a peer. Read again after the next change.
+    /// The message is being loaded from disk or a peer. Retry after the next change.
     Loading,
-    /// The message is beyond the retention, or lost on all brokers. Go on at this offset.
+    /// The message was removed by retention or lost on all brokers. Resume at this offset.
     Overtaken(u64),
     /// There is no such stream.
     Gone,
 }
 
-/// Messages in memory that all readers share. It may hold 256 KiB, so a reader that waits drops it.
+/// In-memory messages shared by all readers. It can pin 256 KiB, so a waiting reader drops it.
 #[derive(Debug, Clone)]
 pub struct Page {
     pub(super) body: Arc<Message>,
     pub(super) incarnation: u64,
     /// The offset of the body's first record.
     pub(super) first: u64,
-    /// The records before the offset that was asked for.
+    /// Number of records before the requested offset.
     pub(super) skipped: usize,
 }
 
@@ -43,7 +43,7 @@ impl Page {
         (self.skipped..records.count()).filter_map(move |at| records.item(self.first, at))
     }
 
-    /// The offset behind the page.
+    /// The first offset after the page.
     #[must_use]
     pub fn end(&self) -> u64 {
         self.first + self.records().count() as u64
@@ -63,9 +63,9 @@ impl Page {
 /// A message of a stream.
 #[derive(Debug, Clone, Copy)]
 pub struct Item<'a> {
-    /// How many messages the stream took before it.
+    /// Its zero-based position in the stream.
     pub offset: u64,
-    /// Its identifier, about the Unix time in microseconds. Identifiers rise, with gaps.
+    /// Its ID, roughly the Unix time in microseconds. IDs increase, with gaps.
     pub id: u64,
     /// When its Message Expiry Interval ends.
     pub expires_at: Millis,
@@ -91,7 +91,7 @@ impl<'a> Item<'a> {
         Some(Publish { qos: self.qos, retain: self.retain, ..decode_at_rest(self.frame)? })
     }
 
-    /// The message as an operation holds it.
+    /// The message as encoded in an operation.
     #[must_use]
     pub const fn form(&self) -> MessageForm<'a> {
         let Self { qos, retain, expires_at, frame, .. } = *self;
@@ -116,12 +116,12 @@ impl<'a> Item<'a> {
         self.publisher().0
     }
 
-    /// Client Identifier and user name, from the first fields of the stamp.
+    /// The client ID and username, from the first fields of the stamp.
     pub(super) fn publisher(&self) -> (&'a str, Option<&'a str>) {
         postcard::from_bytes::<(u64, _)>(self.stamp).map_or(("", None), |(_, publisher)| publisher)
     }
 
-    /// Where the message comes from.
+    /// Origin metadata.
     #[must_use]
     pub fn stamp(&self) -> Stamp {
         let stamp: Stamp = postcard::from_bytes(self.stamp).unwrap_or_default();

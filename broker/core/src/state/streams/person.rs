@@ -1,4 +1,4 @@
-//! Finds a user's messages in streams, and writes their chunks anew without them. Pure.
+//! Finds a user's messages in streams, and erases them by rewriting chunks. Pure.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Reads streams without a wait for the disk. What lies in a file is left to the loader. Pure.
+//! Non-blocking stream reads. A separate loader reads chunks from disk. Pure.
 
 use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
@@ -11,10 +11,10 @@ use crate::types::Millis;
 /// Bytes of the tail that one read copies. Sharing it would make the writer copy all of it.
 const TAIL_PAGE_BYTES: usize = 16 << 10;
 
-/// Chunks that are loaded ahead of a reader, while the loader has no more than that to do.
+/// Chunks to read ahead, while the loader's queue is no longer than this.
 const AHEAD: usize = 4;
 
-/// Chunks that wait for the loader. A reader beyond that asks again after the next load.
+/// The loader's queue limit. Beyond it, a reader retries after the next load.
 const WANTED_MAX: usize = 4_096;
 
 impl StreamStore {
@@ -25,7 +25,7 @@ impl StreamStore {
         self.inner().state.get(name).map(|stream| stream.seek(id))
     }
 
-    /// About the identifier of the first message from an offset on; `None` at the end.
+    /// The approximate ID of the first message at or after an offset; `None` at the end.
     #[must_use]
     pub fn id_near(&self, name: &str, offset: u64) -> Option<u64> {
         let inner = self.inner();
@@ -39,7 +39,7 @@ impl StreamStore {
         Some(head.first_id + step * at)
     }
 
-    /// What a stream has at an offset. It never reads a file.
+    /// Reads a stream at an offset, without disk access.
     #[must_use]
     pub fn read(&self, name: &str, offset: u64, now: Millis) -> Read {
         let inner = self.inner();
@@ -98,8 +98,8 @@ impl StreamStore {
         if is_idle { self.wishes.poll(seen, waker).map(drop) } else { Poll::Ready(()) }
     }
 
-    /// Reads the chunks that readers wait for, up to the one that reaches `bytes_max`. Readers find each
-    /// while its body lives. Blocks.
+    /// Loads requested chunks, up to the one that reaches `bytes_max`. Each stays available to
+    /// readers until its body is dropped. Blocks.
     #[must_use]
     pub fn load_wanted(&self, bytes_max: usize) -> Vec<Body> {
         let next = || lock(&self.wanted).pop_front();

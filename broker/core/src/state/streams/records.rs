@@ -1,8 +1,8 @@
-//! A row of messages as bytes: the body of a chunk. Pure.
+//! The encoding of a chunk's body. Pure.
 //!
-//! Little endian: the records, a `u32` for the end of each, and their count as `u32`. A record is
-//! `[u64 identifier][u64 node][terms as postcard][frame][stamp as postcard]`. An erased one has only its
-//! identifier.
+//! Little endian: the records, a `u32` end offset for each, and their count as `u32`. A record is
+//! `[u64 ID][u64 node][terms as postcard][frame][stamp as postcard]`. An erased record has only its
+//! ID.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ fn terms(message: MessageForm<'_>) -> Terms {
     (message.qos, message.retain, expires_at, message.frame.len())
 }
 
-/// What a message takes of a stream's retention.
+/// The bytes that a message counts against a stream's size limit.
 pub(super) fn bytes_of(stamp: &Stamp, message: MessageForm<'_>) -> u64 {
     let encoded = serialized_size(&(terms(message), stamp)).unwrap_or(0);
     (ID_BYTES + NODE_BYTES + END_BYTES + encoded + message.frame.len()) as u64
@@ -42,7 +42,7 @@ pub(super) struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Those of a body. Other bytes have none.
+    /// Parses a body. Invalid bytes yield no records.
     pub(super) fn of(body: &'a [u8]) -> Self {
         let split = body.split_last_chunk().and_then(|(rest, count)| {
             let ends_bytes = (u32::from_le_bytes(*count) as usize).checked_mul(END_BYTES)?;
@@ -74,7 +74,7 @@ impl<'a> Records<'a> {
         self.record(at).try_get_u64_le().ok()
     }
 
-    /// How many have a lower identifier.
+    /// Number of records with a lower ID.
     pub(super) fn count_below(self, id: u64) -> usize {
         if self.id(0).is_none_or(|first| first >= id) {
             return 0;
@@ -96,14 +96,14 @@ impl<'a> Records<'a> {
         (0..self.count()).filter(|at| self.record(*at).len() == ID_BYTES).count() as u64
     }
 
-    /// The record at `from`, and those that begin within so many bytes of it.
+    /// The record at `from`, and those that start within `bytes` of it.
     pub(super) fn within(self, from: usize, bytes: usize) -> Range<usize> {
         let limit = self.start(from) + bytes;
         let last = self.ends.partition_point(|end| (u32::from_le_bytes(*end) as usize) < limit);
         from..self.count().min(last + 1)
     }
 
-    /// A body of these records alone.
+    /// Builds a body from this range of records.
     pub(super) fn body(self, range: Range<usize>) -> Arc<Message> {
         let start = self.start(range.start);
         let records = self.records.get(start..self.start(range.end)).unwrap_or_default();
@@ -176,7 +176,7 @@ impl OpenRecords {
         self.ends.push((self.records.len() as u32).to_le_bytes());
     }
 
-    /// Removes all records, and keeps at most so much memory for the next ones.
+    /// Removes all records, keeping at most `bytes_max` of capacity.
     pub(super) fn clear(&mut self, bytes_max: usize) {
         self.records.clear();
         self.records.shrink_to(bytes_max);

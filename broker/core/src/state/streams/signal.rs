@@ -1,4 +1,4 @@
-//! A counter that wakes those who wait for it. Pure.
+//! A counter that wakes waiting tasks when it changes. Pure.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 
 use crate::state::store::lock;
 
-/// Tasks that have stopped waiting leave their wakers behind. At this number all are woken.
+/// Cancelled tasks leave stale wakers. At this count, all are woken.
 const WAKERS_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
-//! Streams in a snapshot. Pure.
+//! The snapshot encoding of streams. Pure.
 //!
-//! Each part is `[u32 length][postcard]`: serial, incarnations and count of streams; per stream its head,
-//! tail and count of chunks; per chunk its head and where its body is.
+//! Each part is `[u32 length][postcard]`: serial, incarnations and stream count; per stream its
+//! head, tail and chunk count; per chunk its head and the location of its body.
 
 use std::io;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ enum Place {
     /// The writer's copy was damaged. The reader asks its peers.
     Missing,
     Linked(Link),
-    /// It follows, as a message stands in files.
+    /// The body follows inline, in the message file format.
     Behind,
 }
 
@@ -44,7 +44,7 @@ impl StreamsState {
         Ok(())
     }
 
-    /// A backup leaves a chunk out only if no broker has it.
+    /// A backup omits a chunk only if no broker has it.
     fn body(&self, chunk: &Chunk) -> io::Result<Option<Body>> {
         let loaded = chunk.load().or_else(|_| {
             self.repairs.iter().for_each(|repairs| repairs.await_repair(chunk));
@@ -52,7 +52,7 @@ impl StreamsState {
         });
         if loaded.is_err() && chunk.health() != Health::Lost {
             return Err(io::Error::other(format!(
-                "a part of the stream {} is damaged here, and no peer has sent it: ask another broker",
+                "stream {} has a damaged chunk that no peer has replaced: try another broker",
                 chunk.stream()
             )));
         }
@@ -79,7 +79,7 @@ fn read_stream(reader: &mut RangeReader<'_>, source: &mut Source<'_>) -> Option<
         }
         let stored = match place {
             Place::Missing => None,
-            // A link into a damaged segment leads nowhere.
+            // A link into a damaged segment resolves to `None`.
             Place::Linked(link) => source.follow(link),
             Place::Behind => Some(source.take_message(reader)?),
         };

@@ -1,36 +1,37 @@
-//! What the log says about streams. Pure data. A form is never changed; new ones are added at the end.
+//! Stream declarations and Raft operations. Pure data. Persisted: never change a variant, and only
+//! append new ones.
 
 use serde::{Deserialize, Serialize};
 
 use crate::state::MessageForm;
 
-/// What a stream keeps, and for how long.
+/// A stream's filters and retention limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamSpec {
     /// Unique in the cluster.
     pub name: String,
     /// Valid Topic Filters, none of them shared. A message that matches several is kept once.
     pub filters: Vec<String>,
-    /// Most bytes, stamps included. A longer message is refused.
+    /// Maximum bytes, including stamps. A larger message is rejected.
     pub bytes_max: u64,
-    /// No message is delivered from this age on.
+    /// The age at which messages are no longer delivered.
     pub age_millis_max: Option<u64>,
     /// Whether a full stream refuses new messages. Otherwise it drops the oldest.
     pub refuses: bool,
-    /// The groups that exist before their first member.
+    /// The declared consumer groups.
     pub groups: Vec<GroupSpec>,
 }
 
-/// A work queue on a stream.
+/// A consumer group's declaration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSpec {
     /// The share name.
     pub name: String,
-    /// Where it begins when it is created.
+    /// Its initial position.
     pub start: GroupStart,
     /// How long a member may keep a message without an acknowledgement.
     pub ack_timeout_millis: u64,
-    /// How often a message is handed out.
+    /// Maximum delivery attempts per message.
     pub tries_max: u32,
 }
 
@@ -42,18 +43,18 @@ pub enum GroupStart {
     First,
     /// The next one to arrive.
     New,
-    /// The first one within so many milliseconds.
+    /// The first message no older than this many milliseconds.
     Ago(u64),
     /// The first one with this identifier or a higher one.
     From(u64),
 }
 
-/// A change of streams. Messages enter by the operations that publish them.
+/// An operation on streams. Messages are appended by the publish operations instead.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum StreamOperation<'a> {
-    /// Replaces the set of streams. A stream that stays keeps its messages.
+    /// Replaces the set of streams. Remaining streams keep their messages.
     Declare {
-        /// The serial of the records behind the set. An older one than the last changes nothing.
+        /// The serial of the source records. A declaration with an older serial is ignored.
         serial: u64,
         /// All streams.
         streams: Vec<StreamSpec>,
@@ -65,7 +66,7 @@ pub enum StreamOperation<'a> {
         stream: &'a str,
         /// The offset at which a chunk or the tail begins.
         first: u64,
-        /// The checksum of what the proposer has read there.
+        /// The checksum of the body that the proposer read.
         checksum: u32,
         /// The copy, in the layout of a chunk.
         body: MessageForm<'a>,

@@ -15,16 +15,16 @@ use crate::state::feeds::NUMBERS_PER_MILLI;
 use crate::stored::{MessageStore, StoredMessage};
 use crate::types::{Millis, NodeId};
 
-/// Most bytes of a chunk with several messages.
+/// Maximum size of a chunk with several messages.
 const CHUNK_BYTES_MAX: u64 = 256 << 10;
 
-/// Retention drops whole chunks, so one spans at most this part of the bytes and of the age.
+/// Retention drops whole chunks, so each spans at most 1/N of the size and age limits.
 const CHUNKS_MIN: u64 = 16;
 
-/// Chunks that one message may push out. An `Expire` drops the rest.
+/// Maximum chunks that one message evicts. An `Expire` drops the rest.
 const PUSHED_OUT_MAX: usize = 64;
 
-/// A stream without its messages. Snapshots hold this form.
+/// A stream's metadata. Persisted in snapshots.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct StreamHead {
     pub(super) spec: StreamSpec,
@@ -33,11 +33,11 @@ pub(super) struct StreamHead {
     pub(super) sealed: u64,
     pub(super) last_id: u64,
     pub(super) refused: u64,
-    /// It has refused a message, and has made no room since.
+    /// Whether it has rejected a message and freed no space since.
     pub(super) is_refusing: bool,
 }
 
-/// A message on its way into streams.
+/// A message being appended to streams.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Arrival<'a> {
     pub(super) id: u64,
@@ -52,7 +52,7 @@ pub(super) struct Arrival<'a> {
 pub(super) struct Stream {
     pub(super) head: StreamHead,
     pub(super) name: Arc<str>,
-    /// By the offset behind each.
+    /// Keyed by exclusive end offset.
     pub(super) chunks: RedBlackTreeMapSync<u64, Arc<Chunk>>,
     pub(super) tail: Arc<OpenRecords>,
     sealed_bytes: u64,
@@ -92,7 +92,7 @@ impl Stream {
         }
     }
 
-    /// The chunks that end behind an offset.
+    /// The chunks that end after an offset.
     pub(super) fn chunks_from(&self, offset: u64) -> impl Iterator<Item = &Arc<Chunk>> {
         self.chunks.range(offset.saturating_add(1)..).map(|(_, chunk)| chunk)
     }
@@ -111,13 +111,13 @@ impl Stream {
         low + self.tail.read().count_below(id) as u64
     }
 
-    /// Messages with a lower identifier are past the age.
+    /// Messages with a lower ID exceed the age limit.
     pub(super) fn least_id(&self, now: Millis) -> u64 {
         let last_old = self.head.spec.age_millis_max.and_then(|age| now.0.checked_sub(age));
         last_old.map_or(0, |at| at.saturating_add(1).saturating_mul(NUMBERS_PER_MILLI))
     }
 
-    /// Whether it keeps a message of so many bytes, if need be in place of older ones.
+    /// Whether a message of this size is accepted, possibly by evicting older ones.
     pub(super) fn takes(&self, bytes: u64) -> bool {
         let staying = if self.head.spec.refuses { self.bytes() } else { 0 };
         staying + bytes <= self.head.spec.bytes_max
@@ -133,7 +133,7 @@ impl Stream {
         is_taken
     }
 
-    /// Adds a message that it takes.
+    /// Appends an accepted message.
     pub(super) fn append(&mut self, arrival: Arrival<'_>, messages: &dyn MessageStore) {
         let Arrival { id, node, stamp, message, bytes } = arrival;
         let StreamSpec { bytes_max, age_millis_max, .. } = self.head.spec;
@@ -161,7 +161,7 @@ impl Stream {
         Arc::make_mut(&mut self.tail).clear(CHUNK_BYTES_MAX as usize);
     }
 
-    /// Adds a chunk, and gives the offset behind it.
+    /// Adds a chunk, and returns its end offset.
     fn keep(&mut self, first: u64, body: Arc<Message>, messages: &dyn MessageStore) -> u64 {
         let head = ChunkHead::of(first, body.frame());
         self.insert(head, Some(messages.keep(body)));
@@ -182,7 +182,7 @@ impl Stream {
         self.chunks.remove_mut(&end);
     }
 
-    /// A stream that refuses keeps what it has acknowledged, also below a lowered limit.
+    /// A stream that rejects when full keeps acknowledged messages even if its limit is lowered.
     fn is_over(&self) -> bool {
         !self.head.spec.refuses && self.bytes() > self.head.spec.bytes_max
     }

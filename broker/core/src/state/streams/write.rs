@@ -1,4 +1,4 @@
-//! What log entries and snapshots do to streams. Deterministic.
+//! Stream updates from log entries and snapshots. Deterministic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::stored::MessageStore;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, NodeId};
 
-/// Chunks that one step of retention drops.
+/// Maximum chunks dropped per retention batch.
 const TRIMMED_MAX: usize = 1_024;
 
 impl StreamStore {
@@ -45,7 +45,7 @@ impl StreamStore {
         Some(self.replace(StreamsState { serial, incarnations, streams, repairs: None }, feeds))
     }
 
-    /// Replaces everything, and returns the earlier state. Routes learn of the filters from `feeds`.
+    /// Replaces the state and returns the old one. The filters reach routes through `feeds`.
     pub(crate) fn replace(&self, state: StreamsState, feeds: &FeedStore) -> Garbage {
         let mut filters = FilterTrie::new();
         for (position, stream) in state.streams.iter().enumerate() {
@@ -61,7 +61,7 @@ impl StreamStore {
         Box::new(earlier)
     }
 
-    /// Visits each stream that wants a message, with the bytes that the message takes.
+    /// Visits each matching stream, with the message's stored size.
     fn for_each_wanting(
         &self,
         topic: &str,
@@ -82,7 +82,7 @@ impl StreamStore {
         }
     }
 
-    /// The streams that want a message, and whether each has room for it.
+    /// The matching streams, and whether each has capacity.
     pub(crate) fn try_offer(
         &self,
         topic: &str,
@@ -96,7 +96,7 @@ impl StreamStore {
         wanting
     }
 
-    /// Whether all streams that want a message have room for it. The others count a refusal.
+    /// Whether all matching streams have capacity. Full streams count a rejection.
     pub(crate) fn admit(&self, topic: &str, stamp: &Stamp, message: MessageForm<'_>) -> bool {
         let mut is_taken = true;
         self.for_each_wanting(topic, stamp, message, |stream, bytes| {
@@ -105,7 +105,7 @@ impl StreamStore {
         is_taken
     }
 
-    /// Appends a message to the streams that want it and have room. Returns its identifier, if any did.
+    /// Appends a message to the matching streams with capacity. Returns its ID if any stored it.
     pub(crate) fn append(
         &self,
         topic: &str,
@@ -145,7 +145,7 @@ impl StreamStore {
         self.inner().state.streams.iter().filter_map(Stream::next_due).min()
     }
 
-    /// One step of retention.
+    /// Runs one batch of retention.
     pub(crate) fn trim(&self, now: Millis) {
         let mut left = TRIMMED_MAX;
         for stream in &mut self.inner().state.streams {
@@ -157,7 +157,7 @@ impl StreamStore {
         }
     }
 
-    /// Has [`Self::changes`] rise at the end of the batch.
+    /// Increments [`Self::changes`] at the end of the batch.
     pub(crate) fn note_change(&self) {
         self.has_news.store(true, Ordering::Relaxed);
     }

@@ -1,7 +1,8 @@
-//! The wills of sessions that are in a broker's memory, kept so that they survive it (ADR 21). Pure.
+//! Replication of in-memory sessions' wills, so that they survive a broker failure (ADR 21). Pure.
 //!
-//! Only an entry of the log publishes such a will, and only while no newer connection of the client has
-//! called it off. The worker asks for that when the will is due, or the leader when the worker has gone.
+//! Only a Raft log entry publishes such a will, and only if no newer connection has cancelled it.
+//! The worker proposes that entry when the will is due, or the leader does if the worker has
+//! failed.
 
 mod table;
 #[cfg(test)]
@@ -29,63 +30,63 @@ pub(super) use table::Wills;
 /// Bytes of operations at which a batch of [`WillStore::erasures`] ends.
 const ERASURE_BYTES: usize = 32 << 10;
 
-/// What a node does with the wills of its sessions in memory. Nothing that is replicated depends on it.
+/// Where a node stores its in-memory sessions' wills. Does not affect replicated state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum WillKeeping {
-    /// It belongs to no cluster, and keeps them itself.
+    /// Locally, because the node is stand-alone.
     #[default]
     StandAlone,
-    /// It gives them to the state.
+    /// In the replicated state.
     Replicated,
-    /// It serves without a quorum, so nothing may wait for the log.
+    /// The node is serving without a quorum, so it must not wait for the Raft log.
     CutOff,
 }
 
-/// A connection's will on its way into the state.
+/// A will to store in the replicated state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepForm<'a> {
-    /// Whose.
+    /// The client ID.
     pub client_id: &'a str,
-    /// The user whose rights decide when it is due.
+    /// The user whose ACLs are checked when the will is due.
     pub username: Option<&'a str>,
     /// The connection's claim.
     pub claim: Claim,
     /// The worker that has the connection.
     pub worker: u8,
-    /// Most bytes of all kept wills.
+    /// Maximum bytes of all replicated wills.
     pub bytes_max: u64,
-    /// The will. The worker sees to its delay.
+    /// The will. The worker handles its delay.
     #[serde(borrow)]
     pub will: WillForm<'a>,
 }
 
-/// A change of the kept wills. A form is never changed; new ones are added at the end.
+/// An operation on replicated wills. Persisted: never change a variant, and only append new ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WillOperation<'a> {
-    /// Drops the will of an earlier connection, and keeps this one. `Stale`: a newer connection is known.
-    /// `Full`: there is no room.
+    /// Stores this will, replacing an earlier connection's. The outcome is `Stale` if a newer
+    /// connection exists, or `Full` at the limit.
     Keep(#[serde(borrow)] KeepForm<'a>),
-    /// Ends the will of this connection, and drops that of an earlier one.
+    /// Removes this connection's will, and drops that of an earlier connection.
     End {
-        /// Whose.
+        /// The client ID.
         client_id: &'a str,
         /// The connection's claim.
         claim: Claim,
         /// Whether the connection's own will is published.
         is_published: bool,
     },
-    /// Publishes a slice of the wills whose brokers have gone.
+    /// Publishes a batch of the wills of failed brokers.
     PublishOrphans,
-    /// The connection has ended before its CONNACK. Its will is published only if it has replaced another:
-    /// the client is not back after all.
+    /// The connection closed before its CONNACK. Its will is published only if it replaced another,
+    /// since the reconnection then failed.
     Abandon {
-        /// Whose.
+        /// The client ID.
         client_id: &'a str,
         /// The connection's claim.
         claim: Claim,
     },
-    /// Drops the will of a durable session's connection on a broker that can't be reached, because the
-    /// client is back elsewhere.
+    /// Cancels a durable session's will on an unreachable broker, because the client has
+    /// reconnected elsewhere.
     CallOff(#[serde(borrow)] SessionRef<'a>),
 }
 
@@ -97,18 +98,18 @@ pub struct WillStore {
 }
 
 impl WillStore {
-    /// What this node does with wills.
+    /// Where this node stores wills.
     #[must_use]
     pub fn keeping(&self) -> WillKeeping {
         *lock(&self.keeping)
     }
 
-    /// What [`Self::keeping`] says from now on.
+    /// Sets [`Self::keeping`].
     pub fn set_keeping(&self, keeping: WillKeeping) {
         *lock(&self.keeping) = keeping;
     }
 
-    /// The number of kept wills, and the bytes that they count.
+    /// The number of stored wills, and their accounted bytes.
     #[must_use]
     pub fn totals(&self) -> (u64, u64) {
         self.lock().totals()
@@ -120,7 +121,7 @@ impl WillStore {
         self.lock().get(client_id).map(|(kept, holder)| (holder, kept.claim))
     }
 
-    /// Whether a node has wills to end.
+    /// Whether a node has stored wills.
     #[must_use]
     pub fn has_any_of(&self, node: NodeId) -> bool {
         self.lock().holders().any(|holder| holder.node == node)
@@ -132,7 +133,7 @@ impl WillStore {
         self.lock().has_orphans()
     }
 
-    /// Batches of encoded operations that drop a user's wills. It looks at all wills, without a lock.
+    /// Batches of encoded operations that drop a user's wills. Scans all wills without a lock.
     #[must_use]
     pub fn erasures(&self, person: &PersonRequest) -> Vec<Vec<u8>> {
         let mut batches: Vec<Vec<u8>> = Vec::new();
@@ -180,12 +181,12 @@ impl Applying<'_> {
                 let orphans = self.store.wills.lock().next_orphans();
                 let end = self.control.work.total + self.store.slice();
                 for (client_id, claim) in orphans {
-                    // Wills with many receivers end the slice early.
+                    // Wills with many recipients end the batch early.
                     if self.control.work.total >= end {
                         self.store.wills.lock().go_on_at(client_id);
                         break;
                     }
-                    // The worker may live after all. It then closes the connection.
+                    // If the worker is still alive, it closes the connection.
                     let holder = self.end_will(client_id.as_str(), claim, true);
                     self.applied.ready.extend(holder.map(|holder| Ready { holder, client_id }));
                 }
@@ -220,7 +221,7 @@ impl Applying<'_> {
         OperationOutcome::Done
     }
 
-    /// See [`WillOperation::End`]. Gives the worker whose will it was.
+    /// See [`WillOperation::End`]. Returns the worker that owned the will.
     pub(super) fn end_will(
         &mut self,
         client_id: &str,

@@ -1,4 +1,4 @@
-//! The table of kept wills. Pure. A clone shares the entries, so a snapshot takes no time.
+//! The table of replicated wills. Pure. Clones share entries, so snapshots are cheap.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,16 +13,16 @@ use crate::state::SessionHolder;
 use crate::stored::{RangeReader, Sink};
 use crate::types::{Claim, ClientId};
 
-/// What a will takes of memory beside its message and its names.
+/// Memory overhead per will, excluding its message and names.
 const WILL_BYTES: u64 = 256;
 
-/// Most wills that one step publishes.
+/// Maximum wills published per batch.
 pub(super) const STEP_WILLS_MAX: usize = 1_000;
 
-/// Bytes of wills at which a step ends.
+/// Soft limit on will bytes per batch.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// Most wills that one step looks at.
+/// Maximum wills scanned per batch.
 pub(super) const STEP_LOOKS_MAX: usize = 10_000;
 
 /// The will of one connection.
@@ -34,7 +34,7 @@ pub(super) struct Kept {
     pub(super) message_expiry_seconds: Option<u32>,
     /// The number of its [`Owner`].
     pub(super) owner: u64,
-    /// Whether it has called off the will of an earlier connection.
+    /// Whether it cancelled an earlier connection's will.
     pub(super) has_replaced: bool,
 }
 
@@ -45,7 +45,7 @@ impl Kept {
     }
 }
 
-/// A worker that has wills. One that comes back after it counted as gone becomes a new owner.
+/// A worker with wills. A worker that returns after being declared failed is a new owner.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Owner {
     holder: SessionHolder,
@@ -53,12 +53,12 @@ struct Owner {
     is_gone: bool,
 }
 
-/// At most one will for each Client Identifier. An *orphan* is a will whose owner has gone.
+/// At most one will per client ID. An *orphan* is a will whose owner has failed.
 #[derive(Debug, Clone, Default)]
 pub(in crate::state) struct Wills {
     kept: RedBlackTreeMapSync<ClientId, Kept>,
     owners: BTreeMap<u64, Owner>,
-    /// Where the search for orphans goes on.
+    /// The cursor of the orphan scan.
     cursor: Option<ClientId>,
     bytes: u64,
 }
@@ -78,7 +78,7 @@ impl Wills {
         self.kept.iter()
     }
 
-    /// The number under which a worker's next will is kept.
+    /// The owner number for a worker's next will.
     pub(super) fn owner_of(&self, holder: SessionHolder) -> u64 {
         let known = self.owners.iter().find(|(_, it)| it.holder == holder && !it.is_gone);
         let next = || self.owners.last_key_value().map_or(0, |(number, _)| number + 1);
@@ -93,7 +93,7 @@ impl Wills {
         self.kept.insert_mut(ClientId::new(client_id), kept);
     }
 
-    /// Takes the client's will out, unless it is of a newer claim.
+    /// Removes the client's will, unless it belongs to a newer claim.
     pub(super) fn remove(
         &mut self,
         client_id: &str,
@@ -111,12 +111,12 @@ impl Wills {
         Some((kept, holder))
     }
 
-    /// The workers that have wills and don't count as gone.
+    /// The live workers that have wills.
     pub(in crate::state) fn holders(&self) -> impl Iterator<Item = SessionHolder> {
         self.owners.values().filter(|owner| !owner.is_gone).map(|owner| owner.holder)
     }
 
-    /// The present wills of these workers are orphans from now on.
+    /// Marks these workers' current wills as orphans.
     pub(in crate::state) fn orphan(&mut self, is_gone: impl Fn(&SessionHolder) -> bool) {
         self.owners.values_mut().for_each(|owner| owner.is_gone |= is_gone(&owner.holder));
     }
@@ -125,7 +125,7 @@ impl Wills {
         self.owners.values().any(|owner| owner.is_gone)
     }
 
-    /// The orphans of the next slice. Behind the last slice comes the first.
+    /// The next batch of orphans. The scan wraps around.
     pub(super) fn next_orphans(&mut self) -> Vec<(ClientId, Claim)> {
         let from = self.cursor.take().map_or(Bound::Unbounded, Bound::Included);
         let (mut orphans, mut bytes) = (Vec::new(), 0);
@@ -143,7 +143,7 @@ impl Wills {
         orphans
     }
 
-    /// The next slice begins with this client.
+    /// Starts the next batch at this client.
     pub(super) fn go_on_at(&mut self, client_id: ClientId) {
         self.cursor = Some(client_id);
     }
@@ -154,7 +154,7 @@ impl Wills {
         self.iter().try_for_each(|will| sink.put_part(&will))
     }
 
-    /// Reads what [`Self::write`] wrote; `None` for anything else.
+    /// Reads the output of [`Self::write`]; `None` if invalid.
     pub(in crate::state) fn read(reader: &mut RangeReader<'_>) -> Option<Self> {
         let (owners, cursor, count): (BTreeMap<u64, Owner>, _, u64) = reader.take_part()?;
         let mut wills = Self { cursor, ..Self::default() };

@@ -1,4 +1,4 @@
-//! Kept wills in the state.
+//! Tests for replicated wills.
 
 use super::table::{STEP_LOOKS_MAX, STEP_WILLS_MAX};
 use super::*;

@@ -1,4 +1,4 @@
-//! The bridge's CONNECT. Secrets are read for each, so a change needs no restart.
+//! Builds the bridge's CONNECT packet. Secrets are reread each time, so rotation needs no restart.
 
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use crate::relay::translate::plain;
 
 const AZURE_API_VERSION: &str = "2021-04-12";
 const AZURE_TOKEN_SECONDS: u32 = 3600;
-/// The longest session that AWS IoT Core keeps.
+/// The maximum session expiry of AWS IoT Core.
 const AWS_SESSION_SECONDS: u32 = 7 * 24 * 3600;
 
-/// Appends CONNECT. Returns after what time the login must be renewed.
+/// Appends CONNECT. Returns the time until the credentials must be renewed.
 pub(super) async fn encode(
     bridge: &Bridge<'_>,
     host: &str,
@@ -40,7 +40,7 @@ pub(super) async fn encode(
         let key = secret(&azure.shared_access_key).await?;
         let expiry = Timestamp::now().as_second() + 1 + i64::from(seconds);
         let token = sign::azure_token(&resource, &key, azure.policy_name.as_deref(), expiry);
-        let not_a_key = || Failure::Source("the shared access key must be in base 64".into());
+        let not_a_key = || Failure::Source("the shared access key must be base64".into());
         password = Some(token.ok_or_else(not_a_key)?.into());
         lifetime = Some(Duration::from_secs(seconds.into()) * 4 / 5);
     }

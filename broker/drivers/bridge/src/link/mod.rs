@@ -1,4 +1,4 @@
-//! Opens connections to the far side.
+//! Connects to the remote broker, with failover between its addresses.
 
 mod login;
 mod sign;
@@ -18,18 +18,18 @@ use crate::profile::Limits;
 use crate::relay::Far;
 use crate::relay::loops::place;
 
-/// The time for one address, from the look-up of its name to CONNACK.
+/// Timeout per address, from DNS lookup to CONNACK.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
-/// How often the first address is tried while another is in use.
+/// How often the primary address is retried while a fallback is in use.
 const FIRST_ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A connection that the far side has accepted.
+/// An established connection to the remote broker.
 pub(crate) struct Link {
     pub(crate) connection: Connection<Box<dyn Stream>>,
     pub(crate) far: Far,
     /// The host and the port.
     pub(crate) address: String,
-    /// After this time the login must be renewed.
+    /// Time until the credentials must be renewed.
     pub(crate) lifetime: Option<Duration>,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Dialler<'a> {
     addresses: Vec<BridgeAddress<'a>>,
     /// The address of the last connection.
     current: Option<usize>,
-    /// Whether the far side has ever accepted the bridge flag.
+    /// Whether the remote broker has ever accepted the bridge flag.
     knows_bridges: bool,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Dialler<'a> {
         Self { bridge, addresses, current: None, knows_bridges: false }
     }
 
-    /// Tries each address once. The error names the problem of each.
+    /// Tries each address once. The error lists every failure.
     pub(crate) async fn dial(&mut self) -> Result<Link, String> {
         let last = self.current.filter(|_| self.bridge.spec.remote.round_robin);
         let (first, count) = (last.map_or(0, |last| last + 1), self.addresses.len());
@@ -67,7 +67,7 @@ impl<'a> Dialler<'a> {
         Err(problems.join("; "))
     }
 
-    /// Waits until the login is due for renewal, or the preferred address is back.
+    /// Waits until the credentials need renewal or the primary address recovers.
     pub(crate) async fn obsolete(&self, lifetime: Option<Duration>) {
         let remote = &self.bridge.spec.remote;
         let first_is_back = async {
@@ -104,13 +104,13 @@ impl<'a> Dialler<'a> {
                 }
                 Ok(Packet::ConnAck(ack))
                     if is_private && ack.reason_code == ReasonCode::UnsupportedProtocolVersion => {}
-                // Some servers close the connection at a protocol level that they don't know.
+                // Some servers close the connection on an unknown protocol level.
                 Err(_) if is_private && !self.knows_bridges => {}
                 Ok(Packet::ConnAck(ack)) => return Err(refusal(ack.reason_code)),
                 Ok(other) => return Err(Error::unexpected(&other).into()),
                 Err(error) => {
-                    let advice = "check the address's scheme, the MQTT version and the login";
-                    // TLS 1.3 tells only now that it refuses the bridge's certificate.
+                    let advice = "check the URL scheme, the MQTT version and the credentials";
+                    // With TLS 1.3, a rejected client certificate is reported only at this point.
                     let error = match error {
                         Error::Io(error) => Failure::from(error).text(),
                         other => other.to_string(),
@@ -129,7 +129,7 @@ impl<'a> Dialler<'a> {
             told.and_then(|(_, site)| u64::from_str_radix(site, 16).ok()).filter(|&site| site != 0);
         Far {
             limits,
-            // The same address may name another broker at another site.
+            // The same address may resolve to a different broker at another site.
             site: site.unwrap_or_else(|| place(self.bridge.site, address)),
             is_dunlin: site.is_some(),
             session_present: ack.session_present,
@@ -142,11 +142,11 @@ fn refusal(reason: ReasonCode) -> Failure {
     let advice = match reason {
         ReasonCode::BadUserNameOrPassword | ReasonCode::NotAuthorized => ": check the credentials",
         ReasonCode::UnsupportedProtocolVersion => ": choose another MQTT version",
-        ReasonCode::ClientIdentifierNotValid => ": choose another client identifier",
+        ReasonCode::ClientIdentifierNotValid => ": choose another client ID",
         ReasonCode::RetainNotSupported | ReasonCode::QoSNotSupported => {
             ": change the will, or keep notifications local"
         }
         _ => "",
     };
-    Failure::Source(format!("the far side refused the connection ({reason:?}){advice}"))
+    Failure::Source(format!("the remote broker refused the connection ({reason:?}){advice}"))
 }

@@ -1,4 +1,4 @@
-//! The signatures that AWS IoT Core and Azure IoT Hub take as a login. Pure.
+//! Authentication signatures for AWS IoT Core (SigV4) and Azure IoT Hub (SAS tokens). Pure.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -36,7 +36,7 @@ pub(super) fn aws_path(key: &AwsKey<'_>, host: &str, now: Timestamp) -> String {
     let signing_key = scope.split('/').fold(secret, |key, part| mac(&key, part));
     let path =
         format!("/mqtt?{query}&X-Amz-Signature={}", HEXLOWER.encode(&mac(&signing_key, &text)));
-    // This service wants the token outside the signature.
+    // AWS IoT Core requires the session token to be excluded from the signature.
     match key.session_token {
         Some(token) => format!("{path}&X-Amz-Security-Token={}", escape(token)),
         None => path,

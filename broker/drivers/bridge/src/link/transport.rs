@@ -1,4 +1,4 @@
-//! TCP, TLS and WebSocket towards the far side.
+//! TCP, TLS and WebSocket transports to the remote broker.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use super::sign::{self, AwsKey};
 use super::websocket::WebSocket;
 
-/// The host and the port. The URL's path is left out, because it may hold a token.
+/// Returns `host:port`. The URL path is omitted because it may contain a token.
 pub(super) fn authority(address: BridgeAddress<'_>) -> String {
     address_of(address.host, address.port)
 }
@@ -19,7 +19,7 @@ pub(super) fn authority(address: BridgeAddress<'_>) -> String {
 async fn tcp(remote: &BridgeRemote, address: BridgeAddress<'_>) -> io::Result<TcpStream> {
     let target = (address.host, address.port);
     let Some(local) = remote.bind_address else { return TcpStream::connect(target).await };
-    let mut outcome = Err(io::Error::other("the host has no address of the bind address's family"));
+    let mut outcome = Err(io::Error::other("no host address matches the bind address family"));
     for peer in lookup_host(target).await?.filter(|peer| peer.is_ipv4() == local.is_ipv4()) {
         let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.bind((local, 0).into())?;
@@ -59,7 +59,7 @@ pub(super) async fn open(
     Ok(Box::new(WebSocket::open(stream, host, &path).await?))
 }
 
-/// AWS IoT Core tells MQTT from HTTP by ALPN, except on MQTT's own port.
+/// AWS IoT Core distinguishes MQTT from HTTP by ALPN, except on the MQTT port.
 fn alpn<'a>(remote: &'a BridgeRemote, address: BridgeAddress<'_>) -> Option<&'a str> {
     let is_needed = remote.profile == BridgeProfile::AwsIotCore
         && address.websocket_path.is_none()
@@ -71,7 +71,7 @@ fn alpn<'a>(remote: &'a BridgeRemote, address: BridgeAddress<'_>) -> Option<&'a 
 async fn signed_path(aws: &AwsLogin, host: &str) -> Result<String, Failure> {
     let named = host.split('.').skip_while(|label| *label != "iot").nth(1);
     let Some(region) = aws.region.as_deref().or(named) else {
-        return Err(Failure::Source("the host's name has no AWS region: set the region".into()));
+        return Err(Failure::Source("the hostname contains no AWS region: set the region".into()));
     };
     let (id, key) = (secret(&aws.access_key_id).await?, secret(&aws.secret_access_key).await?);
     let token = optional_secret(aws.session_token.as_ref()).await?;

@@ -1,4 +1,4 @@
-//! A WebSocket as a stream of bytes. Spec: MQTT 5.0 section 6.
+//! Adapts a WebSocket to a byte stream. Spec: MQTT 5.0 section 6.
 
 use std::io;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_tungstenite::tungstenite::{Bytes, ClientRequestBuilder, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// The largest frame that is sent. AWS IoT Core takes 128 KiB.
+/// Maximum outgoing frame size. AWS IoT Core accepts 128 KiB.
 const FRAME_BYTES_MAX: usize = 64 << 10;
 
 pub(super) struct WebSocket {

@@ -1,6 +1,6 @@
-//! Messages on their way into this cluster: the far side's, dead letters and notifications.
+//! The bridge's inbound queue: remote messages, dead letters and notifications to publish locally.
 //!
-//! One batch is under way at a time, so a repeated batch keeps the order.
+//! Only one batch is in flight at a time, so retries preserve order.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,12 @@ use mqtt_client::{Ack, Error, QoS};
 use super::translate::plain;
 use super::{HELD_BYTES_MAX, Halt, IN, RETRY_MILLISECONDS, Relay};
 
-/// The memory of an entry beside its message. It bounds the number of entries.
+/// Per-entry memory overhead, which bounds the number of entries.
 const ENTRY_BYTES: usize = 512;
 /// A batch ends at the message that reaches this size.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Who is told when the cluster has a message.
+/// The acknowledgement to send once the cluster has accepted a message.
 #[derive(Clone, Copy)]
 pub(super) enum Receipt {
     Nobody,
@@ -44,17 +44,17 @@ struct Entry {
 pub(super) struct Arrivals {
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// For each entry of the batch under way, the place of the publication that decides its fate.
+    /// For each entry of the in-flight batch, the index of the publication that decides its result.
     batch: Vec<Option<usize>>,
     pub(super) paused_until: Millis,
     /// Why the last batch failed.
     pub(super) failure: Option<FeedError>,
-    /// Whether this connection's further messages stay unacknowledged in the far side's session.
+    /// Whether further messages on this connection are left unacknowledged in the remote session.
     pub(super) is_deferring: bool,
 }
 
 impl Arrivals {
-    /// A full disk doubles the room, because the usual room may be taken before the failure is known.
+    /// A full disk doubles the capacity, since the queue may fill before the failure is detected.
     pub(super) fn has_room(&self) -> bool {
         self.bytes < HELD_BYTES_MAX * if self.is_disk_full() { 2 } else { 1 }
     }
@@ -79,7 +79,7 @@ impl Arrivals {
         self.entries.push_back(Entry { work, receipt, bytes });
     }
 
-    /// Queues a notification. It replaces one that still waits at the end.
+    /// Queues a notification, replacing a pending one at the tail.
     pub(super) fn notify(&mut self, state: Queued) {
         match self.entries.iter_mut().skip(self.batch.len()).next_back() {
             Some(Entry { work: Work::Notify(waiting), .. }) => *waiting = state,
@@ -87,7 +87,7 @@ impl Arrivals {
         }
     }
 
-    /// The next connection may use the same identifiers for other messages.
+    /// The next connection may reuse packet identifiers for other messages.
     pub(super) fn forget_connection(&mut self) {
         self.is_deferring = false;
         for entry in &mut self.entries {
@@ -99,7 +99,7 @@ impl Arrivals {
 }
 
 impl Relay<'_> {
-    /// A message that this bridge publishes.
+    /// Stamps a message with this bridge as its publisher.
     pub(super) fn stamped(&self, now: Millis, message: Message) -> Queued {
         let feed = Some(self.bridge.feed.to_owned());
         let stamp =
@@ -107,13 +107,13 @@ impl Relay<'_> {
         Queued { number: 0, stamp, message }
     }
 
-    /// Takes a PUBLISH from the far side.
+    /// Handles a PUBLISH from the remote broker.
     pub(super) fn receive(&mut self, now: Millis, publish: &Publish<'_>) -> Result<(), Error> {
         let expiry = publish.properties.message_expiry_seconds;
         let message = Message::new(publish, expiry.map_or(Millis::NEVER, |s| now.plus_seconds(s)))?;
         let receipt =
             Ack::for_publish(publish.qos, publish.packet_id).map_or(Receipt::Nobody, Receipt::Far);
-        // The acknowledgements behind a stuck message must be read, because they free the disk.
+        // Keep reading past a stuck message: later acknowledgements free disk space.
         let is_stuck = self.arrivals.failure.is_some() && self.arrivals.bytes > HELD_BYTES_MAX / 2;
         if publish.qos != QoS::AtMostOnce {
             self.arrivals.is_deferring |=
@@ -123,7 +123,7 @@ impl Relay<'_> {
             }
         }
         if !self.inbox.receive(publish.qos, publish.packet_id) && publish.dup {
-            // Its PUBREC waits behind the first copy.
+            // A duplicate's PUBREC is queued behind the first copy.
             self.arrivals.push(Work::Done, receipt);
         } else if is_stuck && publish.qos == QoS::AtMostOnce {
             self.counts.skipped += 1;
@@ -155,7 +155,7 @@ impl Relay<'_> {
         self.arrivals.push(Work::Bury { original, action, reason: reason.into() }, receipt);
     }
 
-    /// The next batch for this cluster. Its outcome goes to [`Relay::published`].
+    /// Returns the next batch to publish locally. Pass its outcome to [`Relay::published`].
     pub(crate) fn next_batch(&mut self, now: Millis) -> Option<Vec<Publication>> {
         self.give_receipts();
         let Arrivals { entries, batch, paused_until, .. } = &mut self.arrivals;
@@ -189,7 +189,7 @@ impl Relay<'_> {
         Some(publications)
     }
 
-    /// Applies the cluster's answer to the batch.
+    /// Applies the result of publishing the batch.
     pub(crate) fn published(&mut self, now: Millis, outcome: Result<Vec<Accepted>, FeedError>) {
         let Arrivals { entries, batch, failure, paused_until, .. } = &mut self.arrivals;
         let batch = std::mem::take(batch);
@@ -228,7 +228,7 @@ impl Relay<'_> {
 }
 
 impl Work {
-    /// What is left to do after the cluster's answer.
+    /// Returns the work that remains after the cluster's response.
     fn after(self, answer: Accepted, counts: &mut crate::Report) -> Self {
         match self {
             Self::Deliver { .. } if matches!(answer, Accepted::Yes | Accepted::Marked(_)) => {
@@ -238,7 +238,7 @@ impl Work {
                 let reason = match answer {
                     Accepted::Refused(reason) => reason,
                     Accepted::Full => {
-                        "the retained messages or the subscribers' queues are full".into()
+                        "the retained message store or the subscriber queues are full".into()
                     }
                     _ => {
                         "the message is too large for this broker, or its topic is reserved".into()
@@ -254,7 +254,7 @@ impl Work {
                 {
                     let bytes = original.message.bytes();
                     let reason =
-                        reason.map(|it| format!("{it}; its {bytes} bytes are too many to keep"));
+                        reason.map(|it| format!("{it}; too large to store ({bytes} bytes)"));
                     return Self::Bury { original: Queued { message, ..original }, action, reason };
                 }
                 counts.dead_letters += 1;

@@ -1,7 +1,7 @@
-//! Recognises messages that come back.
+//! Loop detection for bridges.
 //!
-//! In MQTT 5.0 a message carries its path. MQTT 3 has no room for one, so the bridge remembers
-//! what it has sent.
+//! An MQTT 5.0 message carries its path in a User Property. MQTT 3 has no properties, so the bridge
+//! tracks recently sent messages.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -12,17 +12,17 @@ use broker_core::types::Millis;
 
 use super::Halt;
 
-/// The User Property with a checksum of the payload, and the places that the message has left.
+/// The User Property that contains a payload checksum and the sites and topics already visited.
 pub const PATH: &str = "dunlin-path";
-/// Most bridges that a message crosses. It ends a ring whose prefixes grow with each round.
+/// Maximum bridges that a message may cross. Stops loops whose prefixes grow each round.
 const CROSSINGS_MAX: usize = 8;
-/// How often a message of MQTT 3 comes back before it counts as a loop.
+/// How often an MQTT 3 message may return before it counts as a loop.
 const ROUNDS_MAX: u64 = 4;
-/// The memory has two generations. A full or old one replaces the one before it.
+/// The history has two generations, which rotate when the current one is full or old.
 const GENERATION_ENTRIES_MAX: usize = 50_000;
 const GENERATION_MILLISECONDS: u64 = 10_000;
 
-/// Names a topic at a site. Other clusters compute the same number: it is FNV-1a.
+/// Hashes a site and topic with FNV-1a, so that other clusters compute the same value.
 pub(crate) fn place(site: u64, topic: &str) -> u64 {
     let bytes = site.to_be_bytes().into_iter().chain(topic.bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
@@ -34,8 +34,8 @@ fn checksum(payload: &[u8]) -> String {
     format!("{:08x}", crc32fast::hash(payload))
 }
 
-/// The path without its checksum. An application may copy the properties of a request to its answer.
-/// The other payload then starts a new path.
+/// Returns the path without its checksum. If an application copies a request's properties to its
+/// response, the different payload starts a new path.
 fn steps<'a>(publish: &Publish<'a>) -> &'a str {
     let path = publish.properties.user_properties.iter().find(|(name, _)| *name == PATH);
     path.and_then(|(_, value)| value.strip_prefix(&checksum(publish.payload))).unwrap_or_default()
@@ -47,7 +47,7 @@ pub fn with_hops(payload: &[u8], path: Option<String>, hops: u8) -> String {
     format!("{},h{hops}", path.unwrap_or_else(|| checksum(payload)))
 }
 
-/// The hops that a message made before it crossed a bridge; 0 if its path names none.
+/// The hop count before the message crossed a bridge; 0 if its path has none.
 #[must_use]
 pub fn carried_hops(publish: &Publish<'_>) -> u8 {
     let counts = steps(publish).split(',').filter_map(|step| step.strip_prefix('h')?.parse().ok());
@@ -103,9 +103,9 @@ impl<V: Default> Recent<V> {
     }
 }
 
-/// The messages that a far side without No Local will send back.
+/// Expected echoes from a remote broker without No Local.
 ///
-/// Each cancels one equal message. If that is somebody else's, the echo passes in its place.
+/// Each suppresses one identical message. If that was another client's, the echo replaces it.
 #[derive(Default)]
 pub(super) struct Echoes(Recent<u64>);
 
@@ -120,14 +120,14 @@ impl Echoes {
     }
 }
 
-/// How a message of MQTT 3 passes the bridge.
+/// The direction and origin of an MQTT 3 message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passage {
-    /// It goes out, and a client of this cluster published it.
+    /// Outbound, published by a local client.
     Original,
-    /// It goes out, and another bridge brought it.
+    /// Outbound, received from another bridge.
     Through,
-    /// It comes in.
+    /// Inbound.
     In,
 }
 
@@ -144,10 +144,10 @@ struct Returns {
     stopped: u64,
 }
 
-/// Ends rings of MQTT 3 at the broker where a message started.
+/// Breaks MQTT 3 loops at the broker where the message originated.
 ///
-/// An equal message may be a new one. So the verdict is a dead letter, and there is at most one in
-/// each direction for each original.
+/// An identical message may be new, so it is dead-lettered rather than dropped, at most once per
+/// direction for each original.
 #[derive(Default)]
 pub(super) struct Rings(Recent<Sightings>);
 
@@ -173,6 +173,6 @@ impl Rings {
             return Ok(());
         }
         returns.stopped += 1;
-        Err(Halt::Refuse("the message keeps coming back: use MQTT 5.0 in a ring of bridges".into()))
+        Err(Halt::Refuse("message loop detected: use MQTT 5.0 in a ring of bridges".into()))
     }
 }

@@ -1,4 +1,4 @@
-//! The state of a bridge, which outlives its connections. Pure: the time is a parameter.
+//! The bridge state machine, which persists across connections. Pure: time is a parameter.
 
 mod arrivals;
 pub(crate) mod loops;
@@ -26,20 +26,20 @@ use self::translate::plain;
 use crate::profile::{self, Limits};
 use crate::{Bridge, Report};
 
-/// The actions that a dead letter names, beside [`crate::DIRECT`].
+/// Action names in dead letters, in addition to [`crate::DIRECT`].
 const IN: &str = "in";
 const OUT: &str = "out";
-/// Most bytes of messages in memory for each direction. The bridge then stops reading.
+/// Maximum buffered bytes per direction. At this limit the bridge stops reading.
 const HELD_BYTES_MAX: usize = 8 << 20;
-/// The pause after either side has refused a message for now.
+/// Backoff after either broker temporarily rejects a message.
 const RETRY_MILLISECONDS: u64 = 500;
-/// How long a far side that answers pings may leave all requests unanswered.
+/// Acknowledgement timeout for a remote broker that still responds to pings.
 const ANSWER_MILLISECONDS_MAX: u64 = 120_000;
 const PINGRESP: [u8; 2] = [0xD0, 0];
 
-/// Why a message does not cross.
+/// Why a message is not forwarded.
 enum Halt {
-    /// The other side does not need it.
+    /// The destination does not need it.
     Skip,
     /// It becomes a dead letter with this reason.
     Refuse(String),
@@ -56,11 +56,11 @@ impl Halt {
 pub(crate) enum Broken {
     #[error(transparent)]
     Client(#[from] Error),
-    #[error("the far side does not answer pings")]
+    #[error("the remote broker does not respond to pings")]
     Silent,
-    #[error("the far side has stopped acknowledging")]
+    #[error("the remote broker has stopped acknowledging")]
     Stuck,
-    #[error("another client uses the bridge's client identifier: give each its own")]
+    #[error("another client uses the bridge's client ID: configure a unique one")]
     TakenOver,
 }
 
@@ -83,20 +83,20 @@ impl Broken {
     }
 }
 
-/// The far side of a connection.
+/// Properties of the remote broker.
 #[derive(Clone, Copy)]
 pub(crate) struct Far {
     pub(crate) limits: Limits,
-    /// The identity that it announced, or else one made from its address.
+    /// Its announced site ID, or one derived from its address.
     pub(crate) site: u64,
-    /// Whether it announced an identity, as only Dunlin does.
+    /// Whether it announced a site ID, which only Dunlin does.
     pub(crate) is_dunlin: bool,
     pub(crate) session_present: bool,
     /// Whether it sends the bridge's messages back without a path.
     pub(crate) echoes: bool,
 }
 
-/// Whether the current connection is alive.
+/// Keep-alive state of the current connection.
 struct Pulse {
     ping_at: Millis,
     is_heard: bool,
@@ -107,11 +107,11 @@ pub(crate) struct Relay<'a> {
     bridge: Bridge<'a>,
     client_id: String,
     remote_notification_topic: Option<String>,
-    /// The remote topic and the QoS with which an outgoing topic carries the state.
+    /// The remote topic and QoS, if an outbound mapping forwards the connection state.
     forwarded_state: Option<(String, u8)>,
     outgoing: Mappings<'a>,
     incoming: Mappings<'a>,
-    /// The far side of the current or the last connection.
+    /// The remote broker of the current or last connection.
     far: Far,
     pulse: Option<Pulse>,
     subscriptions: Subscriptions<'a>,
@@ -121,11 +121,11 @@ pub(crate) struct Relay<'a> {
     echoes: Echoes,
     rings: Rings,
     pub(crate) renewal: Renewal,
-    /// Encoded acknowledgements for the far side.
+    /// Encoded acknowledgements for the remote broker.
     receipts: Vec<u8>,
-    /// The numbers of messages that may leave the feed.
+    /// IDs of messages that can be removed from the feed.
     pub(crate) settled: Vec<u64>,
-    /// Whether the connection is about to end, so that no exchange begins.
+    /// Whether the connection is closing, so that no new exchange starts.
     pub(crate) is_draining: bool,
     counts: Report,
 }
@@ -162,7 +162,7 @@ impl<'a> Relay<'a> {
 
     pub(crate) fn report(&self) -> Report {
         let mut report = self.counts.clone();
-        let refusal = |reason| format!("the far side takes no messages now: {reason:?}");
+        let refusal = |reason| format!("the remote broker is not accepting messages: {reason:?}");
         report.error = (report.error)
             .or_else(|| self.arrivals.failure.map(|failure| failure.to_string()))
             .or_else(|| self.outbox.refusal.map(refusal))
@@ -170,7 +170,7 @@ impl<'a> Relay<'a> {
         report
     }
 
-    /// Notes why there is no connection. Returns whether that is news.
+    /// Records a connection error. Returns whether it differs from the previous one.
     pub(crate) fn failed(&mut self, problem: &str) -> bool {
         self.counts.retries += 1;
         self.counts.error.replace(problem.to_owned()).as_deref() != Some(problem)
@@ -181,7 +181,7 @@ impl<'a> Relay<'a> {
         if !far.session_present || (before.site, before.echoes) != (far.site, far.echoes) {
             self.inbox.clear();
             self.echoes = Echoes::default();
-            // CONNACK of MQTT 3.1 does not say whether there is a session.
+            // An MQTT 3.1 CONNACK has no Session Present flag.
             self.outbox.forget_session(far.session_present || far.limits.version.is_v31());
             self.plan_subscriptions(now);
         }
@@ -235,7 +235,7 @@ impl<'a> Relay<'a> {
         self.outbox.room().filter(|_| is_wanted && !self.is_draining && self.listens())
     }
 
-    /// Whether there is room for more packets from the far side.
+    /// Whether there is capacity for more packets from the remote broker.
     pub(crate) fn listens(&self) -> bool {
         self.arrivals.has_room()
     }
@@ -245,12 +245,12 @@ impl<'a> Relay<'a> {
         !self.outbox.awaits_answer() && self.arrivals.is_empty()
     }
 
-    /// Whether only a new connection brings the messages that a full disk had no room for.
+    /// Whether to reconnect, so that messages deferred by a full disk are redelivered.
     pub(crate) fn wants_repeats(&self) -> bool {
         self.arrivals.is_deferring && self.arrivals.failure.is_none()
     }
 
-    /// Takes messages from the feed.
+    /// Accepts messages read from the feed.
     pub(crate) fn take(&mut self, now: Millis, messages: Vec<Queued>) {
         for queued in messages {
             self.has_read_until(queued.stamp.received_at);
@@ -265,7 +265,7 @@ impl<'a> Relay<'a> {
         }
     }
 
-    /// Handles a packet from the far side.
+    /// Handles a packet from the remote broker.
     pub(crate) fn handle(
         &mut self,
         now: Millis,
@@ -275,7 +275,7 @@ impl<'a> Relay<'a> {
         if let Some(pulse) = &mut self.pulse {
             pulse.is_heard = true;
         }
-        // Mosquitto's bridges answer it, although only a client may send it.
+        // Mosquitto's bridges respond to PINGREQ, although only clients may send it.
         if frame.bytes() == request::PINGREQ {
             out.extend_from_slice(&PINGRESP);
             return Ok(());
@@ -311,13 +311,13 @@ impl<'a> Relay<'a> {
         Ok(())
     }
 
-    /// Appends everything that is due for the far side.
+    /// Appends all packets that are ready for the remote broker.
     pub(crate) fn write(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), Broken> {
         self.give_receipts();
         out.append(&mut self.receipts);
         self.keep_alive(now, out)?;
         self.subscribe(out)?;
-        // Messages wait for the subscriptions, so that the answers to them are not missed.
+        // Subscribe before publishing, so that no response is missed.
         let sends_backlog = self.subscriptions.backlog.is_some() && !self.outbox.is_empty();
         if (sends_backlog || self.subscriptions.are_answered()) && !self.is_draining {
             if !self.counts.connected {
@@ -325,7 +325,7 @@ impl<'a> Relay<'a> {
                 self.set_connected(now, true);
             }
             self.send(now, out);
-            // A backlog of QoS 0 ends without an answer.
+            // A QoS 0 backlog drains without any acknowledgement.
             self.subscribe(out)?;
         }
         Ok(())
@@ -352,7 +352,7 @@ impl<'a> Relay<'a> {
         Ok(())
     }
 
-    /// Appends the end of a connection. DISCONNECT cancels the will, so the `0` is published.
+    /// Appends the closing packets. DISCONNECT cancels the will, so state `0` is published first.
     pub(crate) fn farewell(&self, out: &mut Vec<u8>) -> Result<(), Error> {
         if let Some(topic) = &self.remote_notification_topic {
             let limits = self.far.limits;
@@ -363,7 +363,7 @@ impl<'a> Relay<'a> {
         Ok(())
     }
 
-    /// The first time after `now` at which something is due.
+    /// The next deadline after `now`.
     pub(crate) fn wake_at(&self, now: Millis) -> Option<Millis> {
         let ping_at = self.pulse.as_ref().map(|pulse| pulse.ping_at);
         let pauses = [self.outbox.paused_until, self.arrivals.paused_until];

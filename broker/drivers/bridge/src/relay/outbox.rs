@@ -1,4 +1,4 @@
-//! Messages on their way to the far side. They stay in the feed until it has them.
+//! The bridge's outbound queue. Messages stay in the feed until the remote broker accepts them.
 
 use std::collections::VecDeque;
 
@@ -15,25 +15,25 @@ use crate::profile::{self, WINDOW_MAX};
 
 /// The Packet Identifiers in use: enough for a window and for all subscriptions.
 const PACKET_IDS: u16 = 2048;
-/// No PUBLISH is added to this much unwritten output.
+/// No PUBLISH is appended once the output buffer reaches this size.
 const OUTPUT_BYTES_MAX: usize = 256 << 10;
-/// After so many failures a message travels alone, so that the next failure is its own.
+/// After this many failures a message is sent alone, so the next failure is attributable to it.
 const FAILURES_IN_COMPANY: u8 = 2;
-/// The failures of its own that prove a message's fault, if another message has passed between two.
+/// Isolated failures that identify a poison message, if another message succeeded in between.
 const TRIES: u8 = 3;
-/// The same for a refusal that doesn't come by chance.
+/// The same threshold for deterministic rejections.
 const FIRM_TRIES: u8 = 2;
 
 pub(super) struct Outgoing {
     pub(super) queued: Queued,
     pub(super) topic: String,
     pub(super) qos: QoS,
-    /// Whether the bridge made the message. It is not in the feed then.
+    /// Whether the bridge generated the message, in which case it is not in the feed.
     pub(super) is_notification: bool,
-    /// The identifier of an exchange that has begun.
+    /// Set once the exchange has started.
     pub(super) packet_id: Option<PacketId>,
     is_released: bool,
-    /// How often the connection has ended while it was in flight.
+    /// How often the connection closed while the message was in flight.
     closings: u8,
     suspicion: Suspicion,
 }
@@ -71,22 +71,22 @@ pub(super) struct Outbox {
     in_flight: VecDeque<Outgoing>,
     bytes: usize,
     pub(super) free_ids: VecDeque<PacketId>,
-    /// Whether the far side may hold messages of QoS 2 under free identifiers, from an earlier run.
-    /// It would take a new message with such an identifier for a duplicate, and drop it.
+    /// Whether the remote broker may still hold QoS 2 packet identifiers from an earlier run. It
+    /// would drop a new message with such an identifier as a duplicate.
     has_stale_ids: bool,
     /// The unanswered PUBRELs that free those identifiers.
     releasing: usize,
     pub(super) paused_until: Millis,
-    /// Why the far side refused the last message for now.
+    /// The reason code of the last temporary rejection.
     pub(super) refusal: Option<ReasonCode>,
-    /// How many messages the far side has acknowledged.
+    /// The number of messages that the remote broker has acknowledged.
     passes: u64,
-    /// Failures of the oldest suspect since another message last went ahead of it.
+    /// Failures of the oldest suspected poison message since it was last overtaken.
     failures_in_line: u8,
 }
 
 impl Outbox {
-    /// How many messages and bytes may be read from the feed. Reads are large, and so rare.
+    /// How many messages and bytes may be read from the feed. Reads are large and infrequent.
     pub(super) fn room(&self) -> Option<(usize, usize)> {
         let window = usize::from(WINDOW_MAX);
         (self.waiting.len() < window && self.bytes < HELD_BYTES_MAX)
@@ -118,7 +118,7 @@ impl Outbox {
         }
     }
 
-    /// The far side does not have the session of the last connection. It may have another.
+    /// Handles the loss of the previous remote session. The remote broker may have a different one.
     pub(super) fn forget_session(&mut self, has_other: bool) {
         self.has_stale_ids = has_other;
         let mut is_free = vec![true; usize::from(PACKET_IDS) + 1];
@@ -131,7 +131,7 @@ impl Outbox {
         self.free_ids = free.filter_map(PacketId::new).collect();
     }
 
-    /// The next message, if its turn has come.
+    /// Returns the next message, if it may be sent now.
     fn next(&mut self, limits: &profile::Limits, out: &mut Vec<u8>) -> Option<Outgoing> {
         let at = self.witness().unwrap_or(0);
         let item = self.waiting.get_mut(at)?;
@@ -149,29 +149,30 @@ impl Outbox {
         let may_go = has_id && self.releasing == 0 && self.in_flight.len() < window;
         let mut item = may_go.then(|| self.waiting.remove(at)).flatten()?;
         if at > 0 {
-            // The next end of the connection is its own.
+            // Attribute the next disconnection to this message.
             item.closings = item.closings.max(FAILURES_IN_COMPANY);
-            // A message of QoS 0 gets no answer, so the search goes on.
+            // QoS 0 is not acknowledged, so keep looking for a probe.
             self.failures_in_line *= u8::from(item.qos == QoS::AtMostOnce);
         }
         Some(item)
     }
 
-    /// The place of a message that may overtake the suspects, to show whether the far side takes any.
-    /// The oldest suspect has two turns for each of theirs, since a recovery should find it first.
+    /// The index of a probe: a message that overtakes the suspects to test the remote broker. The
+    /// oldest suspect gets two attempts per probe, so that it is likely to be first after a
+    /// recovery.
     fn witness(&self) -> Option<usize> {
         let is_due = self.failures_in_line >= TRIES - 1
             && self.waiting.front()?.suspicion.needs_witness(self.passes);
         is_due.then(|| self.waiting.iter().position(Outgoing::can_testify))?
     }
 
-    /// Whether no more may be read, and nothing that is held can be a witness. One message is out.
+    /// Whether the outbox is full and no message can serve as a probe. One message is in flight.
     fn is_full_of_suspects(&self) -> bool {
         let is_full = self.waiting.len() + 1 >= WINDOW_MAX.into() || self.bytes >= HELD_BYTES_MAX;
         is_full && self.in_flight.is_empty() && !self.waiting.iter().any(Outgoing::can_testify)
     }
 
-    /// Notes a failure that is the message's own. Gives whether its fault is proved.
+    /// Attributes a failure to the message. Returns whether it is a confirmed poison message.
     fn blame(&mut self, item: &mut Outgoing, tries: u8) -> bool {
         let is_first = self
             .waiting
@@ -179,13 +180,13 @@ impl Outbox {
             .is_none_or(|it| item.queued.number < it.queued.number || !it.is_suspect());
         self.failures_in_line = self.failures_in_line.saturating_add(is_first.into());
         item.suspicion.fail(self.passes);
-        // A notification is no loss, and must not hold up the messages.
+        // Notifications are expendable and must not block other messages.
         item.suspicion.is_proved(tries)
             || (item.is_notification && item.suspicion.failures() >= tries)
     }
 
-    /// Sends PUBREL for each identifier that no exchange of QoS 2 has. It waits for the open
-    /// exchanges first, since those of QoS 1 may be using stale identifiers.
+    /// Sends PUBREL for every packet identifier not used by a QoS 2 exchange. Waits for open
+    /// exchanges first, since QoS 1 exchanges may be using stale identifiers.
     fn release_stale_ids(&mut self, out: &mut Vec<u8>) {
         if self.awaits_answer() {
             return;
@@ -198,7 +199,7 @@ impl Outbox {
 }
 
 impl Relay<'_> {
-    /// Appends as many messages as the far side takes now.
+    /// Appends as many messages as the remote broker's limits allow.
     pub(super) fn send(&mut self, now: Millis, out: &mut Vec<u8>) {
         while out.len() < OUTPUT_BYTES_MAX
             && self.outbox.paused_until <= now
@@ -237,7 +238,7 @@ impl Relay<'_> {
             if ack.kind == AckKind::PubComp {
                 outbox.releasing = outbox.releasing.saturating_sub(1);
             }
-            // The far side holds a message of an earlier run until it is released.
+            // The remote broker holds a message from an earlier run until PUBREL.
             ack.reply().into_iter().for_each(|release| release.encode(out));
             return;
         };
@@ -264,7 +265,7 @@ impl Relay<'_> {
             | ReasonCode::PayloadFormatInvalid
             | ReasonCode::PacketTooLarge => Some(0),
             ReasonCode::QuotaExceeded => None,
-            // Dunlin answers so while it has no quorum. Others may mean the message itself.
+            // Dunlin returns this without a quorum. Other brokers may be rejecting the message.
             ReasonCode::ImplementationSpecificError if self.far.is_dunlin => None,
             ReasonCode::NotAuthorized => Some(FIRM_TRIES),
             _ => Some(TRIES),
@@ -273,12 +274,12 @@ impl Relay<'_> {
         if tries.is_some_and(|tries| tries == 0 || outbox.blame(&mut item, tries))
             || is_firm && outbox.is_full_of_suspects()
         {
-            let reason = format!("the far side refused the message: {:?}", ack.reason);
+            let reason = format!("the remote broker refused the message: {:?}", ack.reason);
             return self.finish(item, Err(Halt::Refuse(reason)));
         }
         outbox.refusal = Some(ack.reason);
         if is_firm && item.suspicion.failures() == 1 {
-            // The search for a witness goes on at once.
+            // Try the next probe immediately.
             outbox.failures_in_line = TRIES - 1;
         } else {
             outbox.paused_until = now.plus(RETRY_MILLISECONDS);
@@ -289,8 +290,8 @@ impl Relay<'_> {
         self.counts.retries += 1;
     }
 
-    /// Takes back what was in flight when the connection ended. `blame` is the cause, if a message
-    /// may be behind it: closing is the only way to refuse one in MQTT 3.
+    /// Requeues in-flight messages after a disconnection. `blame` is the cause if a message may be
+    /// responsible: an MQTT 3 broker can reject a message only by disconnecting.
     pub(super) fn recall(&mut self, blame: Option<&str>) {
         self.outbox.has_stale_ids |= std::mem::take(&mut self.outbox.releasing) > 0;
         while let Some(mut item) = self.outbox.in_flight.pop_back() {
@@ -300,7 +301,7 @@ impl Relay<'_> {
                 Some(cause) if was_alone && self.outbox.blame(&mut item, TRIES) => {
                     let times = item.closings;
                     let reason =
-                        format!("the connection ended {times} times at this message: {cause}");
+                        format!("the connection closed {times} times on this message: {cause}");
                     self.finish(item, Err(Halt::Refuse(reason)));
                 }
                 _ => {
@@ -314,8 +315,8 @@ impl Relay<'_> {
         }
     }
 
-    /// Drops the messages that the last connection left. A retained one that may have ended it stays
-    /// until its fault is proved, since each connection would meet it again.
+    /// Drops messages left from the last connection. A retained message suspected of closing it is
+    /// kept until that is confirmed, since every new connection would resend it.
     pub(super) fn drop_outdated(&mut self) {
         for item in std::mem::take(&mut self.outbox.waiting) {
             let is_on_trial = item.closings > 0 && is_copy(&item.queued);
@@ -334,13 +335,13 @@ impl Relay<'_> {
         if !item.is_notification {
             self.settle(item.queued, outcome);
         } else if outcome.is_err() && item.packet_id.is_some() {
-            // The far side closes the connection at each notification.
+            // The remote broker disconnects on every notification.
             self.remote_notification_topic.take_if(|topic| *topic == item.topic);
             self.forwarded_state.take_if(|(topic, _)| *topic == item.topic);
         }
     }
 
-    /// Lets a message leave the feed. A refused one leaves when its dead letter is stored.
+    /// Releases a message from the feed; if rejected, only after its dead letter is stored.
     pub(super) fn settle(&mut self, queued: Queued, outcome: Result<(), Halt>) {
         self.renewal.note(&queued, matches!(outcome, Err(Halt::Refuse(_))));
         match outcome {

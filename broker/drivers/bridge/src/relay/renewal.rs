@@ -1,4 +1,5 @@
-//! What a new connection gets again, and what it must not get: retained messages, and those of an outage.
+//! Resynchronisation after a bridge reconnects: resends retained messages, and drops outdated
+//! messages from the outage.
 
 use std::collections::HashSet;
 
@@ -8,7 +9,7 @@ use broker_core::types::Millis;
 
 use super::Relay;
 
-/// Most refused topics that are remembered. Further ones become dead letters at each repetition.
+/// Maximum rejected topics tracked. Further topics are dead-lettered on every resend.
 const REFUSED_MAX: usize = 1_024;
 
 #[derive(Default)]
@@ -16,14 +17,14 @@ pub(crate) struct Renewal {
     /// Whether the retained messages must be queued again.
     pub(crate) owes_retained: bool,
     connected_at: Millis,
-    /// How many messages had been sent when they were last owed.
+    /// The sent count when a resend was last scheduled.
     sent_before: Option<u64>,
-    /// The topics whose retained message became a dead letter. If the far side closes the connection at
-    /// one, each new connection would bring it back.
+    /// Topics whose retained message was dead-lettered. If such a message makes the remote broker
+    /// disconnect, resending it would break every new connection.
     refused: HashSet<String>,
 }
 
-/// Whether the message was copied from the retained ones, and not published just now.
+/// Whether the message was copied from the retained store rather than newly published.
 pub(super) fn is_copy(queued: &Queued) -> bool {
     queued.message.retain() && queued.stamp.client_id.is_empty() && queued.stamp.note.is_none()
 }
@@ -34,7 +35,7 @@ impl Renewal {
         is_copy(queued) && self.refused.contains(queued.message.topic())
     }
 
-    /// Notes whether a message became a dead letter. A newer value gives its topic a new chance.
+    /// Records whether a message was dead-lettered. A newer value unblocks its topic.
     pub(super) fn note(&mut self, queued: &Queued, is_refused: bool) {
         let topic = queued.message.topic();
         if !queued.message.retain() {
@@ -51,7 +52,7 @@ impl Renewal {
 impl Relay<'_> {
     pub(super) fn renew(&mut self, now: Millis) {
         let spec = self.bridge.spec;
-        // A far side that takes nothing must not fill the queue with a copy for each connection.
+        // Do not queue more copies on each reconnect while the remote broker accepts nothing.
         let still_wait = self.renewal.sent_before == Some(self.counts.sent);
         let is_lost = !self.far.session_present && !still_wait;
         if spec.resend_retained && (is_lost || spec.drop_while_disconnected) {
@@ -60,19 +61,20 @@ impl Relay<'_> {
         self.renewal.connected_at = now;
     }
 
-    /// Whether messages are dropped as they come.
+    /// Whether messages are currently dropped on arrival.
     pub(super) fn is_dropping(&self) -> bool {
         self.bridge.spec.drop_while_disconnected && self.pulse.is_none()
     }
 
-    /// Whether a message of the feed must not go out.
+    /// Whether a feed message is outdated and must be skipped.
     pub(super) fn is_outdated(&self, queued: &Queued) -> bool {
         let (spec, topic) = (self.bridge.spec, queued.message.topic());
         // A note marks a rule's message or a replayed dead letter.
         let is_of_outage = spec.drop_while_disconnected
             && queued.stamp.note.is_none()
             && (self.pulse.is_none() || queued.stamp.received_at < self.renewal.connected_at);
-        // A state that is stored, or inherited with the queue, is from before this connection.
+        // A state notification that is retained or inherited with the queue predates this
+        // connection.
         let is_stored = is_copy(queued) || queued.stamp.feed.as_deref() == Some(self.bridge.feed);
         let is_state = || {
             spec.notifications != Notifications::Off && topic == self.bridge.notification_topic()

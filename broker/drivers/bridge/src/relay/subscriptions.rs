@@ -1,4 +1,4 @@
-//! The bridge's subscriptions on the far side.
+//! The bridge's subscriptions on the remote broker.
 
 use broker_config::{BridgeProfile, BridgeTopic, Direction};
 use broker_core::codec::UserProperties;
@@ -11,8 +11,8 @@ use mqtt_client::{Error, PacketId, ReasonCode, request};
 use super::Relay;
 use crate::profile;
 
-/// The queued messages that go out before a resumed session subscribes again. The far side answers
-/// with its retained values, which must not be older than those in the queue.
+/// Queued messages to send before a resumed session resubscribes. The remote broker responds with
+/// its retained values, which must not be older than the queued ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backlog {
     /// The feed may have more messages from before this time.
@@ -28,7 +28,7 @@ pub(super) struct Subscriptions<'a> {
     unsent: Vec<&'a BridgeTopic>,
     asked: Vec<(PacketId, &'a BridgeTopic)>,
     refused: Vec<(ReasonCode, &'a BridgeTopic)>,
-    /// Why a subscription that the profile forbids is left out.
+    /// The error for a subscription that was skipped because the profile forbids it.
     forbidden: Option<String>,
 }
 
@@ -45,7 +45,8 @@ impl Subscriptions<'_> {
         let Some((reason, topic)) = self.refused.first() else { return self.forbidden.clone() };
         let filter = topic.remote_filter();
         Some(format!(
-            "the far side refused the subscription to {filter} ({reason:?}): check the bridge's rights there"
+            "the remote broker refused the subscription to {filter} ({reason:?}): check its ACLs \
+             for the bridge"
         ))
     }
 
@@ -55,8 +56,8 @@ impl Subscriptions<'_> {
 }
 
 impl Relay<'_> {
-    /// Plans the requests of a new session. A resumed session repeats none: the far side would send its
-    /// retained messages again, and they would overwrite newer ones here.
+    /// Plans the subscription requests of a new session. A resumed session repeats none: the remote
+    /// broker would resend its retained messages and overwrite newer local ones.
     pub(super) fn plan_subscriptions(&mut self, now: Millis) {
         let spec = self.bridge.spec;
         let (mut unsent, incoming): (Vec<_>, Vec<_>) =
@@ -83,12 +84,12 @@ impl Relay<'_> {
             Subscriptions { backlog, unsent, forbidden, ..Subscriptions::default() };
     }
 
-    /// Whether the subscriptions wait to hear that the feed has no more old messages.
+    /// Whether subscribing is deferred until the feed's backlog has been read.
     pub(crate) fn reads_backlog(&self) -> bool {
         matches!(self.subscriptions.backlog, Some(Backlog::Unread { .. }))
     }
 
-    /// The feed has no unread message from before `time`.
+    /// Records that all feed messages from before `time` have been read.
     pub(crate) fn has_read_until(&mut self, time: Millis) {
         let backlog = &mut self.subscriptions.backlog;
         if matches!(*backlog, Some(Backlog::Unread { before }) if before <= time) {

@@ -1,4 +1,4 @@
-//! Which topics cross a bridge, and their names on the other side.
+//! Topic mappings between the local and the remote broker.
 
 use broker_config::{BridgeSpec, BridgeTopic, Direction};
 use broker_core::topic::{LEVELS_MAX, TopicFilter, matches};
@@ -26,7 +26,7 @@ impl<'a> Mapping<'a> {
     }
 }
 
-/// The topics of one direction.
+/// The topic mappings for one direction.
 pub(super) struct Mappings<'a>(Vec<Mapping<'a>>);
 
 impl<'a> Mappings<'a> {
@@ -40,7 +40,7 @@ impl<'a> Mappings<'a> {
         Self(topics.map(|t| Mapping::new(t, &t.remote_prefix, &t.local_prefix)).collect())
     }
 
-    /// The topic on the other side by the first match, and the highest QoS of all matches.
+    /// Returns the topic mapped by the first match, and the highest QoS of all matches.
     pub(super) fn map(&self, topic: &str) -> Option<(String, u8)> {
         let mut matching = self.0.iter().filter(|mapping| matches(&mapping.filter, topic));
         let Mapping { from, to, qos, .. } = *matching.next()?;

@@ -1,4 +1,4 @@
-//! Turns one side's message into the other side's.
+//! Converts messages between their local and remote forms.
 
 use broker_config::BridgeProfile;
 use broker_core::codec::UserProperties;
@@ -20,7 +20,7 @@ pub(crate) fn plain<'a>(topic: &'a str, payload: &'a [u8], qos: QoS, retain: boo
 }
 
 fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, Halt> {
-    let mut publish = message.publish().ok_or_else(|| Halt::refuse("the message is damaged"))?;
+    let mut publish = message.publish().ok_or_else(|| Halt::refuse("the message is corrupt"))?;
     if message.expires_at() < now {
         return Err(Halt::Skip);
     }
@@ -32,7 +32,7 @@ fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, Halt> {
 }
 
 fn check_topic(topic: &str) -> Result<(), Halt> {
-    let invalid = |error| Halt::Refuse(format!("the topic is invalid on the other side: {error}"));
+    let invalid = |error| Halt::Refuse(format!("the mapped topic is invalid: {error}"));
     TopicName::parse(topic, LEVELS_MAX).map(drop).map_err(invalid)
 }
 
@@ -48,7 +48,7 @@ impl Relay<'_> {
         }
         let mapped = self.outgoing.map(publish.topic);
         let (topic, qos) =
-            mapped.ok_or_else(|| Halt::refuse("the bridge no longer has this topic"))?;
+            mapped.ok_or_else(|| Halt::refuse("the bridge no longer maps this topic"))?;
         if !self.far.limits.version.is_v5() && stamp.note.is_none() {
             let passage = if stamp.from_bridge { Passage::Through } else { Passage::Original };
             self.rings.pass(now, &publish, passage)?;
@@ -56,7 +56,7 @@ impl Relay<'_> {
         Ok((topic, self.far.limits.qos(qos).min(publish.qos)))
     }
 
-    /// Appends the PUBLISH for the far side, or nothing.
+    /// Appends the outbound PUBLISH. Appends nothing on error.
     pub(super) fn encode(
         &mut self,
         now: Millis,
@@ -67,7 +67,7 @@ impl Relay<'_> {
         let (limits, topic) = (self.far.limits, item.topic.as_str());
         let original = unpack(now, &item.queued.message)?;
         let mut path = None;
-        // A rule's message has no place on this side yet.
+        // A rule's output has no local topic to record in the path.
         let has_place = !item.is_notification && item.queued.stamp.note.as_deref() != Some(DIRECT);
         if has_place && (limits.version.is_v5() || !original.properties.user_properties.is_empty())
         {
@@ -105,11 +105,11 @@ impl Relay<'_> {
         if bytes > most {
             out.truncate(start);
             return Err(Halt::Refuse(format!(
-                "the packet has {bytes} bytes, and the far side takes {most}"
+                "the packet is {bytes} bytes, but the remote broker's limit is {most}"
             )));
         }
         let comes_back = self.far.echoes && self.subscriptions.are_granted();
-        // Under another local topic, it is news to the subscribers here.
+        // An echo that maps to a different local topic is new to local subscribers.
         let is_copy = |(local, _): (_, _)| !has_place || local == original.topic;
         if comes_back && !publish.dup && self.incoming.map(publish.topic).is_some_and(is_copy) {
             self.echoes.expect(now, publish.topic, publish.payload);
@@ -117,10 +117,10 @@ impl Relay<'_> {
         Ok(())
     }
 
-    /// The local form of a message from the far side.
+    /// Converts a remote message to its local form.
     pub(super) fn localise(&mut self, now: Millis, message: &Message) -> Result<Message, Halt> {
         let original = unpack(now, message)?;
-        // RETAIN marks a stored message here, which is no echo.
+        // RETAIN marks a stored message here, which is not an echo.
         if self.far.echoes
             && !original.retain
             && self.echoes.take(now, original.topic, original.payload)

@@ -1,7 +1,7 @@
-//! Finds out whether a refusal is the fault of one node of a cluster.
+//! Determines whether a rejected command is the fault of a single Redis Cluster node.
 //!
-//! A node checks a command and its user's rights before it looks at the slot. So a redirection shows that
-//! a node would take a command, and nothing runs.
+//! A node checks the command and the user's permissions before the slot. A redirection therefore
+//! shows that the node would accept the command, without running it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,10 +14,11 @@ use super::reply::{key_of, redis_refusal, slot_of};
 use crate::failure::{Failure, Result};
 
 impl RedisServers {
-    /// Turns the refusals that a node is at fault for into failures. `passed` is a like command that has run.
+    /// Converts rejections caused by a node into failures. `passed` is a similar command that
+    /// succeeded.
     ///
-    /// The two nodes get each other's commands. A node is at fault if it refuses the good command in the same
-    /// way, while the other node has nothing against the refused one.
+    /// Each node is sent the other's command. A node is at fault if it rejects the good command
+    /// with the same error, while the other node would accept the rejected one.
     pub async fn blame_nodes(&self, commands: &[Cmd], replies: &mut [Result<Value>], passed: &Cmd) {
         let Some(good) = self.node_of(passed) else { return };
         let mut refusals = BTreeMap::<_, Vec<_>>::new();
@@ -49,7 +50,7 @@ impl RedisServers {
         map.slots.get(&slot_of(key_of(command))).or(map.contact.as_ref()).cloned()
     }
 
-    /// Sends commands to a node that should not have their slots. `None` stands for a redirection.
+    /// Sends commands to a node that should not own their slots. `None` means a redirection.
     async fn try_at(&self, node: &Arc<str>, commands: Vec<&Cmd>) -> Vec<Reply> {
         if commands.is_empty() {
             return Vec::new();
@@ -62,7 +63,7 @@ impl RedisServers {
                 return None;
             }
             if reply.as_ref().is_some_and(|reply| reply.is_ok() && code_of(reply).is_none()) {
-                // The node has the slot after all, so it gets no such trial again.
+                // The node does own the slot, so do not probe it this way again.
                 self.map().slots.insert(slot_of(key_of(command)), node.clone());
             }
             reply

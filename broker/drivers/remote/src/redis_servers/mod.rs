@@ -1,6 +1,7 @@
-//! Runs commands on one Redis server, on the primary that Sentinels name, or on a Redis Cluster.
+//! Redis client for a single server, a Sentinel-managed primary, or a Redis Cluster.
 //!
-//! A cluster's redirections tell which node has a slot. So the broker's user needs no right to `CLUSTER`.
+//! Slot ownership is learnt from redirections, so the Redis user needs no permission to run
+//! `CLUSTER`.
 
 mod blame;
 mod node;
@@ -20,38 +21,38 @@ use self::reply::{Redirection, key_of, slot_of};
 use crate::failure::{Failure, Result};
 use crate::pool::Pool;
 
-/// Most rounds with a redirection, for one set of commands.
+/// Maximum redirection rounds per set of commands.
 const REDIRECTIONS_MAX: usize = 8;
 
 /// The connections to Redis.
 pub struct RedisServers {
     config: Arc<RedisSink>,
-    /// For each node.
+    /// Per node.
     connections_max: Option<u16>,
     timeout: Option<Duration>,
     map: Mutex<Map>,
 }
 
-/// What is known of the nodes, by their addresses.
+/// The known cluster topology, by node address.
 #[derive(Default)]
 struct Map {
     pools: BTreeMap<Arc<str>, Arc<Pool<Node>>>,
     slots: BTreeMap<u16, Arc<str>>,
-    /// It gets the commands whose slot has no known node.
+    /// The node that receives commands whose slot owner is unknown.
     contact: Option<Arc<str>>,
 }
 
 /// A node's address, and whether it is still importing the slot.
 type Way = (Arc<str>, bool);
 
-/// Forgets a node of a cluster unless it answers. That holds when the caller gives up, too.
+/// Drop guard that evicts a cluster node unless it responds, including on cancellation.
 struct Doubt<'a>(Option<(&'a RedisServers, &'a str)>);
 
 impl Drop for Doubt<'_> {
     fn drop(&mut self) {
         let Some((servers, address)) = self.0 else { return };
         let mut map = servers.map();
-        // A pool that others still use must go on counting the node's connections.
+        // Keep a pool that is still in use, so that its connection limit holds.
         if map.pools.get(address).is_some_and(|pool| Arc::strong_count(pool) == 1) {
             map.pools.remove(address);
         }
@@ -61,20 +62,20 @@ impl Drop for Doubt<'_> {
 }
 
 impl RedisServers {
-    /// Opens no connection. `timeout` is for each request.
+    /// Creates the client without connecting. `timeout` applies per request.
     pub fn new(config: RedisSink, connections_max: Option<u16>, timeout: Option<Duration>) -> Self {
-        // Without a cluster, all commands go one way.
+        // Without a cluster, all commands use the same address.
         let contact = (!config.cluster).then(|| config.address.trim_matches([',', ' ']).into());
         let map = Mutex::new(Map { contact, ..Map::default() });
         Self { config: Arc::new(config), connections_max, timeout, map }
     }
 
-    /// The reply to one command. It may be an error of that command.
+    /// Runs one command. The reply may be a command error.
     pub async fn ask(&self, command: &Cmd) -> Result<Value> {
         self.run(std::slice::from_ref(command), false).await.remove(0)
     }
 
-    /// The reply to each command.
+    /// Runs the commands and returns their replies.
     ///
     /// A server that is short of memory may reject one command and run the next. With `ordered`, a
     /// transaction prevents that. A cluster gets one for each key.
@@ -86,7 +87,7 @@ impl RedisServers {
         while replies.iter().any(Option::is_none) {
             let contact = match redirections {
                 0..=REDIRECTIONS_MAX => self.contact().await,
-                _ => Err(Failure::Source("the nodes of Redis disagree about a slot".into())),
+                _ => Err(Failure::Source("the Redis nodes disagree about a slot".into())),
             };
             let contact = match contact {
                 Ok(contact) => contact,
@@ -133,7 +134,7 @@ impl RedisServers {
         replies.into_iter().flatten().collect()
     }
 
-    /// Where a reply sends its command.
+    /// Returns the redirection target of a reply, if any.
     fn follow(&self, reply: &Reply, from: &str) -> Option<Way> {
         let reply = reply.as_ref().filter(|_| self.config.cluster)?.as_ref().ok()?;
         let Redirection { slot, address, is_for_good } = Redirection::of(reply, from)?;
@@ -153,9 +154,9 @@ impl RedisServers {
             self.config.addresses().map(Arc::from).chain(map.pools.keys().cloned()).collect()
         };
         if addresses.is_empty() {
-            return Err(Failure::User("give the address of a node of the cluster".into()));
+            return Err(Failure::User("specify the address of a cluster node".into()));
         }
-        // All nodes are asked at once, so a silent one holds nothing up.
+        // Query all nodes concurrently, so that an unresponsive one causes no delay.
         let mut attempts = Vec::new();
         for address in addresses {
             attempts.push(Box::pin(async move {

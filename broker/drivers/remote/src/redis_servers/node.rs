@@ -1,4 +1,4 @@
-//! The connections to one server of Redis, and the pipelines that they carry.
+//! Connections and command pipelines to a single Redis node.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use crate::pool::Protocol;
 const PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26_379;
 
-/// What became of a command; `None` if it did not run because of another.
+/// A command's result; `None` if another command prevented it from running.
 pub(super) type Reply = Option<Result<Value>>;
 
 /// Commands that go to a node together.
 pub(super) struct Group {
-    /// Each with whether it is the caller's.
+    /// The flag marks commands supplied by the caller.
     commands: Vec<(Cmd, bool)>,
     is_transaction: bool,
 }
@@ -36,7 +36,7 @@ impl Group {
     ) -> Self {
         let step = |name, is_wanted: bool| is_wanted.then(|| (cmd(name), false));
         let mut commands = Vec::new();
-        // `ASKING` holds for one command, or for one transaction.
+        // `ASKING` applies to one command or one transaction.
         commands.extend(step("ASKING", is_importing && is_transaction));
         commands.extend(step("MULTI", is_transaction));
         for command in own {
@@ -47,7 +47,7 @@ impl Group {
         Self { commands, is_transaction }
     }
 
-    /// Takes the group's values, and gives the replies to the caller's commands.
+    /// Consumes the group's values and returns the replies to the caller's commands.
     fn read(&self, values: &mut impl Iterator<Item = Value>, node: &Node) -> Vec<Reply> {
         let (mut own, mut last) = (Vec::new(), Value::Nil);
         for ((_, is_own), value) in self.commands.iter().zip(values) {
@@ -84,7 +84,7 @@ const fn is_error(value: &Value) -> bool {
     matches!(value, Value::ServerError(_))
 }
 
-/// One server, or the primary of the moment.
+/// A fixed server, or the current primary.
 pub(super) struct Node {
     /// With Sentinels, all their addresses.
     pub(super) address: Arc<str>,
@@ -93,14 +93,14 @@ pub(super) struct Node {
 
 pub(super) struct Connection {
     server: Socket,
-    /// The Sentinel that has named this server, and the address that it gave.
+    /// The Sentinel that reported this server, and the reported address.
     sentinel: Option<(Socket, String)>,
 }
 
 type Socket = (MultiplexedConnection, SocketTask);
 
 impl Node {
-    /// The failure of the server that a reply shows.
+    /// Returns the server failure that a reply indicates, if any.
     fn failure(&self, reply: &Value) -> Option<Failure> {
         let is_followed = self.config.cluster && Redirection::of(reply, &self.address).is_some();
         redis_refusal(reply).err().filter(|_| !is_followed)
@@ -119,11 +119,11 @@ impl Node {
         let mut socket = connect(login, SENTINEL_PORT, 0).await.map_err(|f| f.at("Sentinel"))?;
         let primary = primary(&mut socket, sentinel).await?;
         let mut server = self.open(&primary).await.map_err(|failure| failure.at(&primary))?;
-        // A Sentinel may lag behind. A user without the right to `ROLE` has to believe it.
+        // A Sentinel may be stale. Without permission to run `ROLE`, it must be trusted.
         if let Value::Array(role) = server.0.send_packed_command(&cmd("ROLE")).await?
             && role.first() != Some(&Value::BulkString(b"master".into()))
         {
-            return Err(Failure::Source(format!("Sentinel names {primary}, which is a replica")));
+            return Err(Failure::Source(format!("Sentinel reports {primary}, which is a replica")));
         }
         Ok(Connection { server, sentinel: Some((socket, primary)) })
     }
@@ -142,13 +142,13 @@ impl Protocol for Node {
         let Some(sentinel) = &self.config.sentinel else {
             return Ok(Connection { server: self.open(&self.address).await?, sentinel: None });
         };
-        // All Sentinels are asked at once, so a silent one holds nothing up.
+        // Query all Sentinels concurrently, so that an unresponsive one causes no delay.
         let mut attempts = Vec::new();
         for address in self.config.addresses() {
             attempts.push(Box::pin(self.open_by(sentinel, address)));
         }
         if attempts.is_empty() {
-            return Err(Failure::User("give the address of a Sentinel".into()));
+            return Err(Failure::User("specify a Sentinel address".into()));
         }
         Ok(select_ok(attempts).await?.0)
     }
@@ -158,15 +158,15 @@ impl Protocol for Node {
         connection: &mut Connection,
         groups: &Vec<Group>,
     ) -> Result<Vec<Reply>> {
-        // A replaced primary takes commands until a Sentinel reaches it, and then loses them.
+        // A demoted primary accepts writes until a Sentinel reaches it, and then loses them.
         if let (Some((socket, named)), Some(sentinel)) =
             (&mut connection.sentinel, &self.config.sentinel)
             && primary(socket, sentinel).await? != *named
         {
-            return Err(Failure::Source("Sentinel has named another primary".into()));
+            return Err(Failure::Source("Sentinel reports a different primary".into()));
         }
         let (client, mut pipeline) = (&mut connection.server.0, Pipeline::new());
-        // Behind a rejected MULTI, pipelined commands would run at every retry.
+        // After a rejected MULTI, the pipelined commands would run on every retry.
         if groups.iter().any(|group| group.is_transaction) {
             let trial =
                 client.send_packed_commands(pipeline.cmd("MULTI").cmd("EXEC"), 0, 2).await?;
@@ -181,7 +181,7 @@ impl Protocol for Node {
         let mut values =
             client.send_packed_commands(&pipeline, 0, pipeline.len()).await?.into_iter();
         if values.len() != pipeline.len() {
-            return Err(Failure::Source("Redis left commands without a reply".into()));
+            return Err(Failure::Source("Redis did not reply to every command".into()));
         }
         let replies: Vec<_> =
             groups.iter().flat_map(|group| group.read(&mut values, self)).collect();
@@ -206,7 +206,7 @@ async fn primary((client, _): &mut Socket, sentinel: &RedisSentinel) -> Result<S
     let Ok((host, port)) = <(String, u16)>::from_redis_value(reply) else {
         let name = &sentinel.primary;
         return Err(Failure::Source(format!(
-            "Sentinel monitors no \"{name}\"; correct sentinel.primary"
+            "Sentinel does not monitor \"{name}\"; correct sentinel.primary"
         )));
     };
     Ok(address_of(&host, port))
@@ -226,7 +226,7 @@ async fn connect(server: Login<'_>, default_port: u16, database: u16) -> Result<
     let patient = AsyncConnectionConfig::new().set_response_timeout(None);
     let opened = MultiplexedConnection::new_with_config(&login, stream, patient).await;
     let (client, socket) = opened.map_err(|error| {
-        // A server without the command `AUTH` repeats its arguments.
+        // A server without `AUTH` echoes the arguments in its error.
         let text = Failure::from(error).text();
         Failure::Source(text.split(", with args").next().unwrap_or_default().to_owned())
     })?;

@@ -1,4 +1,4 @@
-//! What a reply of Redis means, and which slot a command belongs to. Pure.
+//! Classifies Redis replies and computes hash slots. Pure.
 
 use broker_redact::{REDACTED, Sensitive, known_phrase};
 use crc::{CRC_16_XMODEM, Crc};
@@ -24,10 +24,10 @@ const UNAVAILABLE: [&str; 11] = [
     "TRYAGAIN",
 ];
 
-/// The other codes of Redis. A script can reply with any word.
+/// The remaining Redis error codes. A script can return arbitrary ones.
 const REFUSALS: [&str; 8] =
     ["BUSYGROUP", "CROSSSLOT", "ERR", "EXECABORT", "NOGROUP", "NOPERM", "NOSCRIPT", "WRONGTYPE"];
-/// The parts of messages that quote no key and no value.
+/// Error message fragments that contain no key or value.
 const PHRASES: &[&str] = &[
     "no permissions to run the '{}' command",
     "no permissions to access",
@@ -52,7 +52,8 @@ const PHRASES: &[&str] = &[
     "Protocol error",
 ];
 
-/// Why Redis has turned a command down; `None` if it has not. An error that is about the server is a failure.
+/// Returns why Redis rejected a command, or `None` if it succeeded. Errors about the server's state
+/// are returned as `Err`.
 pub fn redis_refusal(reply: &Value) -> Result<Option<Sensitive>> {
     let Value::ServerError(error) = reply else { return Ok(None) };
     let (code, details) = (error.code(), error.details().unwrap_or_default());
@@ -74,7 +75,7 @@ pub fn redis_refusal(reply: &Value) -> Result<Option<Sensitive>> {
 pub(super) struct Redirection {
     pub(super) slot: u16,
     pub(super) address: String,
-    /// Otherwise the slot is on its way there.
+    /// `true` for `MOVED`; otherwise the slot is still migrating.
     pub(super) is_for_good: bool,
 }
 
@@ -89,7 +90,7 @@ impl Redirection {
         let (slot, address) =
             details.split_once(' ').filter(|_| matches!(code, "MOVED" | "ASK"))?;
         let (host, port) = address.rsplit_once(':')?;
-        // A node that knows no name of the other one means the same host.
+        // An empty or unknown hostname means the replying node's host.
         let host = if matches!(host, "" | "?") { host_and_port(from, 1).ok()?.0 } else { host };
         Some(Self {
             slot: slot.parse().ok()?,
@@ -113,7 +114,7 @@ pub(super) fn key_of(command: &Cmd) -> &[u8] {
     }
 }
 
-/// Only the first text in braces counts, unless it is empty.
+/// Hashes only the key's first `{hash tag}`, unless that is empty.
 pub(super) fn slot_of(key: &[u8]) -> u16 {
     static CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
     let rest = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The servers of a Kafka cluster, and which of them leads a partition.
+//! Kafka cluster metadata: servers and partition leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -19,17 +19,17 @@ use super::connection::{Call, Question, Server, failure, misfit, too_old};
 use super::ledger::ClusterId;
 use crate::Result;
 
-/// A new question finds new partitions.
+/// Metadata is refreshed at this age, to discover new partitions.
 const AGE_MAX: Duration = Duration::from_secs(60);
-/// Most topics that are remembered as present, and as missing. One more empties the list.
+/// Maximum cached topics, present and missing each. Overflow clears the cache.
 const TOPICS_MAX: usize = 1024;
 /// How long Kafka may take to create a topic at its first use.
 const CREATION_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The pause between two questions for a topic that Kafka may be creating.
+/// Metadata polling interval while Kafka may be creating a topic.
 const CREATION_POLL: Duration = Duration::from_millis(100);
-/// The longest pause that a quota can ask for.
+/// Maximum delay for quota throttling.
 const THROTTLE_MAX: Duration = Duration::from_mins(10);
-/// Connections for questions. A quota mutes those that carry records, so they are separate.
+/// Metadata connections. They are separate because a quota mutes the produce connections.
 const QUESTIONS_MAX: u16 = 4;
 
 /// The leader of each partition of a topic; `None` during an election.
@@ -38,14 +38,14 @@ type Leaders = Arc<[Option<Arc<Node>>]>;
 pub(super) struct Cluster {
     config: Arc<KafkaSink>,
     timeout: Duration,
-    /// The bootstrap server that answers questions, until it fails.
+    /// The bootstrap server used for metadata requests, until it fails.
     contact: Mutex<Option<Arc<Node>>>,
-    /// The servers that Kafka has named, by their address.
+    /// The servers that Kafka advertised, by address.
     nodes: Mutex<BTreeMap<String, Arc<Node>>>,
     topics: Mutex<BTreeMap<String, (Leaders, Instant)>>,
-    /// Kafka did not create these topics, so nobody waits for them again.
+    /// Topics that Kafka did not auto-create. Later writes do not wait for them.
     missing: Mutex<BTreeSet<String>>,
-    /// The id that Kafka gave itself last.
+    /// The most recently reported cluster ID.
     id: Mutex<ClusterId>,
 }
 
@@ -56,9 +56,9 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// `None`: the server doesn't offer this kind of request.
+    /// Returns `None` if the server does not support this API.
     async fn offer<C: Call>(&self, timeout: Duration, call: C) -> Result<Option<C::Answer>> {
-        // The pause for a quota does not count towards the time-out.
+        // Quota throttling does not count towards the timeout.
         while let Some(end) = self.pause_ends() {
             sleep_until(end).await;
         }
@@ -75,7 +75,7 @@ impl Node {
         Some(*lock(&self.quiet_until)).filter(|end| *end > Instant::now())
     }
 
-    /// Holds later requests back. Spec: KIP-219.
+    /// Delays subsequent requests. Spec: KIP-219.
     pub(super) fn throttle(&self, milliseconds: i32) {
         if let Ok(milliseconds @ 1..) = u64::try_from(milliseconds) {
             let end = Instant::now() + Duration::from_millis(milliseconds).min(THROTTLE_MAX);
@@ -91,7 +91,7 @@ impl Cluster {
         Self { config: Arc::new(config.clone()), timeout, contact, nodes, topics, missing, id }
     }
 
-    /// It changes when another cluster answers at the same address.
+    /// The cluster ID, which changes if another cluster takes over the address.
     pub(super) fn id(&self) -> ClusterId {
         lock(&self.id).clone()
     }
@@ -102,12 +102,12 @@ impl Cluster {
         Arc::new(Node { pool, quiet_until: Mutex::new(Instant::now()) })
     }
 
-    /// A bootstrap server that has answered.
+    /// Returns a responsive bootstrap server.
     pub(super) async fn contact(&self) -> Result<Arc<Node>> {
         if let Some(node) = lock(&self.contact).clone() {
             return Ok(node);
         }
-        // All servers are asked at once, so a silent one holds nothing up.
+        // Query all servers concurrently, so that an unresponsive one causes no delay.
         let mut attempts = Vec::new();
         for address in &self.config.addresses {
             let node = self.node(address.clone(), QUESTIONS_MAX);
@@ -116,13 +116,13 @@ impl Cluster {
             }));
         }
         if attempts.is_empty() {
-            return Err(Failure::User("give the sink the address of a Kafka server".into()));
+            return Err(Failure::User("specify a Kafka server address for the sink".into()));
         }
         let (node, _) = select_ok(attempts).await?;
         Ok(lock(&self.contact).get_or_insert(node).clone())
     }
 
-    /// Asks any server. `None`: it doesn't offer this kind of request.
+    /// Sends a request to any server. Returns `None` if the API is unsupported.
     pub(super) async fn offer<C: Call>(&self, call: C) -> Result<Option<C::Answer>> {
         let answer = self.contact().await?.offer(self.timeout, call).await;
         if answer.is_err() {
@@ -132,19 +132,19 @@ impl Cluster {
     }
 
     pub(super) async fn probe(&self) -> Result<()> {
-        // The leaders that are remembered would hide a new cluster for a minute.
+        // Cached leaders would hide a replaced cluster for a minute.
         if let Some(answer) = self.offer(MetadataRequest::default()).await? {
             *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
         }
         Ok(())
     }
 
-    /// Makes the next write ask for the topic's leaders.
+    /// Invalidates the topic's cached leaders.
     pub(super) fn forget(&self, topic: &str) {
         lock(&self.topics).remove(topic);
     }
 
-    /// Kafka gets some time to create a missing topic.
+    /// Returns the partition leaders, waiting briefly for topic auto-creation.
     pub(super) async fn leaders(&self, topic: &str) -> Result<Leaders> {
         let known = lock(&self.topics).get(topic).cloned();
         if let Some((leaders, _)) = known.filter(|(_, asked)| asked.elapsed() < AGE_MAX) {
@@ -156,7 +156,7 @@ impl Cluster {
             let question = MetadataRequest::default().with_topics(Some(vec![wanted]));
             let answer = self.offer(question).await?.ok_or_else(too_old)?;
             *lock(&self.id) = answer.cluster_id.as_deref().map(Arc::from);
-            let found = answer.topics.first().ok_or_else(|| misfit("the topic is left out"))?;
+            let found = answer.topics.first().ok_or_else(|| misfit("the topic is missing"))?;
             let is_late = Instant::now() > deadline;
             match ResponseError::try_from_code(found.error_code) {
                 None if !found.partitions.is_empty() => {

@@ -1,4 +1,5 @@
-//! One connection to a Kafka server: frames, versions and the login. It carries one request at a time.
+//! A Kafka connection: framing, API version negotiation and SASL. Only one request is in flight at
+//! a time.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -17,14 +18,14 @@ use super::lengths::Capped;
 use crate::Result;
 
 const PORT: u16 = 9092;
-/// Quotas and logs of Kafka know the broker by this name.
+/// Identifies the broker in Kafka's quotas and logs.
 const CLIENT_ID: &str = "dunlin";
-/// No request asks about more than one topic.
+/// Sufficient because each request covers at most one topic.
 const ANSWER_BYTES_MAX: u32 = 16 << 20;
-/// Later versions of `Produce` name a topic by its identifier.
+/// Later `Produce` versions identify topics by ID.
 const VERSION_MAX: i16 = 12;
 
-/// A request, and the type of its answer.
+/// A request and its response type.
 pub(super) trait Call: Encodable + Message + Send + Sync + 'static {
     const KEY: ApiKey;
     type Answer: Decodable;
@@ -48,9 +49,9 @@ calls! {
     Produce: ProduceRequest, ProduceResponse;
 }
 
-/// A [`Call`] of any type.
+/// A type-erased [`Call`].
 pub(super) trait Question: Send + Sync {
-    /// Its kind, and the newest version that the sink can write.
+    /// The API key, and the latest version that the sink can encode.
     fn kind(&self) -> (ApiKey, i16);
 
     fn write(&self, frame: &mut BytesMut, version: i16) -> Result<()>;
@@ -66,7 +67,7 @@ impl<C: Call> Question for C {
     }
 }
 
-/// The body of an answer, and its version.
+/// A response body and its API version.
 pub(super) struct Reply(Bytes, i16);
 
 impl Reply {
@@ -84,16 +85,16 @@ pub(super) struct Server {
 
 pub(super) struct Connection {
     stream: Box<dyn Stream>,
-    /// The newest version of each kind of request that the server reads.
+    /// The latest version that the server supports, by API key.
     versions: BTreeMap<i16, i16>,
-    /// The number of the last request.
+    /// The last correlation ID.
     number: i32,
 }
 
 impl Protocol for Server {
     type Connection = Connection;
     type Request = Box<dyn Question>;
-    /// `None`: the server doesn't offer this kind of request.
+    /// `None` if the server does not support this API.
     type Reply = Option<Reply>;
 
     fn address(&self) -> &str {
@@ -137,7 +138,7 @@ impl Connection {
         let offer =
             self.call(m::SaslHandshakeRequest::default().with_mechanism(name.into())).await?;
         let advice = match offer.mechanisms.iter().map(|name| name.as_str()).collect::<Vec<_>>() {
-            names if names.is_empty() => "this port takes no login; remove the user".to_owned(),
+            names if names.is_empty() => "this port does not use SASL; remove the user".to_owned(),
             names => format!("set mechanism to one of {}", names.join(", ")),
         };
         check(offer.error_code, Some(&advice))?;
@@ -193,8 +194,7 @@ impl Connection {
         self.stream.flush().await?;
         let length = self.stream.read_u32().await.map_err(|error| match error.kind() {
             ErrorKind::UnexpectedEof => Failure::Source(
-                "Kafka closed the connection; if it always does, check the user and tls.mode"
-                    .into(),
+                "Kafka closed the connection; if this persists, check the user and tls.mode".into(),
             ),
             _ => error.into(),
         })?;
@@ -207,15 +207,15 @@ impl Connection {
     }
 }
 
-/// Turns the error code of an answer into a failure.
+/// Converts a response's error code into a failure.
 pub(super) fn check(code: i16, details: Option<&str>) -> Result<()> {
     ResponseError::try_from_code(code).map_or(Ok(()), |error| Err(failure(error, details)))
 }
 
 pub(super) fn failure(error: ResponseError, details: Option<&str>) -> Failure {
     let text = match details.filter(|details| !details.is_empty()) {
-        Some(details) => format!("Kafka answered {error}: {details}"),
-        None => format!("Kafka answered {error}"),
+        Some(details) => format!("Kafka returned {error}: {details}"),
+        None => format!("Kafka returned {error}"),
     };
     match error {
         ResponseError::TopicAuthorizationFailed | ResponseError::InvalidTopicException => {
@@ -226,18 +226,18 @@ pub(super) fn failure(error: ResponseError, details: Option<&str>) -> Failure {
 }
 
 pub(super) fn misfit(cause: impl std::fmt::Display) -> Failure {
-    Failure::Source(format!("a message does not fit Kafka's protocol: {cause}"))
+    Failure::Source(format!("invalid Kafka protocol message: {cause}"))
 }
 
 pub(super) fn too_old() -> Failure {
     Failure::Source(
-        "the server lacks a request that the sink needs; use a broker's port of Kafka 1.0 or later"
+        "the server does not support a required API; use a broker port of Kafka 1.0 or later"
             .into(),
     )
 }
 
 fn not_kafka() -> Failure {
-    Failure::Source("the answer is not that of Kafka; check the port and tls.mode".into())
+    Failure::Source("the response is not from Kafka; check the port and tls.mode".into())
 }
 
 #[cfg(test)]

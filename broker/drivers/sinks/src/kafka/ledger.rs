@@ -1,7 +1,8 @@
-//! What makes a repetition harmless: numbers for new batches, and the batches that Kafka may have. Pure.
+//! Idempotent producer state: sequence numbers, and batches that Kafka may already have stored.
+//! Pure.
 //!
-//! Kafka drops a batch whose producer id, epoch and sequence it has seen in that partition. A rule may
-//! repeat its rows in other groups, so the ledger finds the original batch for each row.
+//! Kafka drops a batch whose producer ID, epoch and sequence it has seen in that partition. A rule
+//! may regroup its rows on retry, so the ledger maps each row to its original batch.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,24 +11,24 @@ use bytes::Bytes;
 
 use super::Place;
 
-/// Most bytes of records that are remembered. Beyond it the oldest are forgotten, and may arrive twice.
+/// Maximum bytes of tracked records. Beyond it the oldest are evicted and may be duplicated.
 const BYTES_MAX: usize = 64 << 20;
-/// Most partitions that one epoch writes to.
+/// Maximum partitions per epoch.
 const PLACES_MAX: usize = 4096;
-/// No batch takes a sequence from below this to the end of its range.
+/// A batch that starts below this cannot overflow the sequence number.
 const SEQUENCE_MAX: i32 = 1 << 30;
 
-/// A producer id counts only in the cluster that gave it. Another one may give it to somebody else.
+/// A producer ID is valid only in the cluster that issued it. Another cluster may reassign it.
 pub(super) type ClusterId = Option<Arc<str>>;
 
 /// A message's id, its row, and a hash of its action and its record.
 pub(super) type Key = (u64, u32, u64);
 
-/// A producer id with its sequences. It writes one batch at a time, and none after one without an
-/// answer. Kafka remembers only the last five batches of an id, so it still knows that one.
+/// A producer ID and its sequences. It writes one batch at a time, and stops after an
+/// unacknowledged one, which thus stays among the last five batches that Kafka tracks per ID.
 #[derive(Debug)]
 pub(super) struct Pen {
-    /// Negative if Kafka gives none.
+    /// Negative if Kafka assigned none.
     pub(super) id: i64,
     pub(super) epoch: i16,
     sequences: BTreeMap<(String, i32), i32>,
@@ -43,7 +44,7 @@ impl Pen {
         self.sequences.get(&(topic.to_owned(), number)).copied().unwrap_or(0)
     }
 
-    /// The pen after Kafka has taken `count` records; `None` if it is used up.
+    /// Advances the sequence by `count` accepted records; `None` if exhausted.
     pub(super) fn advanced(mut self, (topic, number): Place<'_>, count: usize) -> Option<Self> {
         let sequence = self.sequences.entry((topic.to_owned(), number)).or_default();
         *sequence += count as i32;
@@ -51,21 +52,21 @@ impl Pen {
         if has_room { Some(self) } else { self.restarted() }
     }
 
-    /// The pen in its next epoch, in which all sequences start at 0. Spec: KIP-360.
+    /// Bumps the epoch, which resets all sequences to 0. Spec: KIP-360.
     pub(super) fn restarted(self) -> Option<Self> {
         let epoch = if self.id < 0 { self.epoch } else { self.epoch.checked_add(1)? };
         Some(Self::new(self.id, epoch))
     }
 }
 
-/// A batch that has its numbers.
+/// An encoded batch with assigned sequence numbers.
 pub(super) struct Sealed {
     pub(super) cluster: ClusterId,
     pub(super) partition: i32,
     pub(super) keys: Vec<Key>,
     /// `None` once Kafka has confirmed it.
     pub(super) bytes: Mutex<Option<Bytes>>,
-    /// How often it has run out of time.
+    /// How often it has timed out.
     pub(super) timeouts: Mutex<u32>,
 }
 
@@ -80,10 +81,10 @@ impl Sealed {
     }
 }
 
-/// The records that were sent, and whose rule has not yet heard that they are delivered.
+/// Sent records whose delivery has not yet been reported to their rule.
 #[derive(Default)]
 pub(super) struct Ledger {
-    /// Each with its size.
+    /// Each record's batch and size.
     records: BTreeMap<Key, (Arc<Sealed>, usize)>,
     bytes: usize,
 }
@@ -93,7 +94,7 @@ impl Ledger {
         self.records.get(&key).map(|(batch, _)| batch.clone())
     }
 
-    /// Notes a batch, whose records have these sizes.
+    /// Tracks a batch whose records have these sizes.
     pub(super) fn note(&mut self, batch: &Arc<Sealed>, sizes: impl Iterator<Item = usize>) {
         for (&key, size) in batch.keys.iter().zip(sizes) {
             self.forget(key);

@@ -1,15 +1,15 @@
-//! Checks the lengths that an answer claims. Pure.
+//! Validates the length fields of Kafka responses. Pure.
 //!
-//! The library reserves memory for an array's claimed length before it reads an element, and a failed
-//! reservation ends the process. So each answer is first decoded from a buffer in which no length is much
-//! greater than the bytes that are left.
+//! The library allocates an array's declared length before reading any element, and a failed
+//! allocation aborts the process. Each response is therefore first decoded from a buffer that caps
+//! lengths near the number of remaining bytes.
 
 use std::ops::Range;
 
 use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::protocol::buf::ByteBuf;
 
-/// An answer for that trial. Its large 32-bit numbers are wrong.
+/// A response buffer for the test decode. It alters large 32-bit values.
 pub(super) struct Capped(pub(super) Bytes);
 
 impl Buf for Capped {
@@ -25,7 +25,7 @@ impl Buf for Capped {
         self.0.advance(count);
     }
 
-    /// A length of the older versions, or any other number. A length that is cut still exceeds the answer.
+    /// Reads a pre-varint length or any other number. A capped length still exceeds the response.
     fn try_get_i32(&mut self) -> Result<i32, TryGetError> {
         Ok(self.0.try_get_i32()?.min(self.0.len() as i32 + 1))
     }

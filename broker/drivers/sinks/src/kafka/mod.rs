@@ -1,4 +1,4 @@
-//! The sink `kafka`. A record is delivered when all in-sync replicas have it.
+//! The Kafka sink. A record counts as delivered once all in-sync replicas have it.
 
 mod cluster;
 mod connection;
@@ -25,7 +25,7 @@ use crate::{Driver, Item, Outcome, Result, batch};
 const REQUEST_BYTES_DEFAULT: u32 = 1 << 20;
 /// Bytes for a record's lengths, offsets and identifier.
 const RECORD_OVERHEAD: usize = 64;
-/// Most partitions that are written to at once. The others of the batch wait.
+/// Maximum partitions written concurrently.
 const REQUESTS_MAX: u16 = 64;
 
 pub(crate) struct Kafka {
@@ -33,7 +33,7 @@ pub(crate) struct Kafka {
     producer: Producer,
 }
 
-/// A topic and the number of a partition.
+/// A topic and partition number.
 type Place<'a> = (&'a str, i32);
 
 /// A record, and its position in the batch.
@@ -65,7 +65,7 @@ impl Kafka {
         join_all(questions).await.into_iter().collect()
     }
 
-    /// Writes to one partition, one request after the other.
+    /// Writes to one partition with sequential requests.
     async fn append(&self, place: Place<'_>, entries: &[Entry<'_>]) -> Vec<Outcome> {
         let mut bytes = 0;
         let runs = batch::runs(entries, |last, next| {
@@ -101,7 +101,7 @@ impl Kafka {
                 Err(failure) => blame(failure.clone(), record).unwrap_or_else(Outcome::from),
                 Ok(count) => {
                     let entry = Entry { position, key: key(item, record), item, record };
-                    // Only the partition that may have a record can recognise its repetition.
+                    // Kafka deduplicates per partition, so a retry must use the same one.
                     let earlier =
                         self.producer.partition_of(entry.key).filter(|n| *n < *count as i32);
                     let number = earlier.unwrap_or_else(|| {
@@ -143,14 +143,14 @@ impl Driver for Kafka {
     }
 }
 
-/// An edited rule may make another record of the same row, so the content counts too.
+/// Includes the content, because an edited rule may render the same row differently.
 fn key(item: Item<'_>, record: &KafkaRecord) -> Key {
     let mut hasher = DefaultHasher::new();
     (item.action, &record.topic, &record.key, &record.headers, &record.value).hash(&mut hasher);
     (item.id, item.row, hasher.finish())
 }
 
-/// A missing or forbidden topic may be the message's fault if the message chose it.
+/// A missing or forbidden topic may be the message's fault if it derives from the message.
 fn blame(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
     match failure {
         failure if record.is_topic_fixed => Err(failure.at(&record.topic)),
@@ -159,7 +159,7 @@ fn blame(failure: Failure, record: &KafkaRecord) -> Result<Outcome> {
     }
 }
 
-/// Names the record's topic. One that a message has chosen may be a part of its payload.
+/// Adds the topic to an error. A templated topic may contain payload data.
 fn at_topic(reason: &Sensitive, record: &KafkaRecord) -> Sensitive {
     let named = reason.at(&record.topic);
     if record.is_topic_fixed { named } else { Sensitive::new(reason.redacted(), named.reveal()) }

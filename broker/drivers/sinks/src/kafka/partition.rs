@@ -1,6 +1,6 @@
-//! The partition of a key, as Kafka's Java client chooses it. Pure.
+//! Key partitioner, compatible with Kafka's Java client. Pure.
 
-/// One of `count` partitions.
+/// Selects one of `count` partitions.
 pub(super) fn of_key(key: &[u8], count: usize) -> i32 {
     ((murmur2(key) & 0x7fff_ffff) as usize % count.max(1)) as i32
 }

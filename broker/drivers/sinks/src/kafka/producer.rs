@@ -1,4 +1,4 @@
-//! Writes batches to partitions, so that Kafka stores a repeated one once.
+//! Idempotent Kafka producer: a retried batch is stored only once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -28,9 +28,9 @@ use crate::{Outcome, Result};
 const ID_HEADER: &str = "mqtt-id";
 /// `acks=all`.
 const ALL_REPLICAS: i16 = -1;
-/// The pauses between tries. They outlast an election of a leader, and longer faults are reported.
+/// Retry delays, long enough for a leader election. Longer outages are reported.
 const PAUSES_MILLISECONDS: [u64; 4] = [50, 100, 200, 200];
-/// A batch that has its numbers can't be split for a slow link. Each time-out doubles its time instead.
+/// A sequenced batch cannot be split for a slow link, so its timeout doubles on each expiry.
 const DOUBLINGS_MAX: u32 = 4;
 /// How long the sink writes without a producer id, before it asks for one again.
 const REFUSAL_AGE_MAX: Duration = Duration::from_secs(60);
@@ -40,18 +40,18 @@ pub(super) struct Producer {
     compression: Compression,
     timeout: Duration,
     permits: Semaphore,
-    /// The idle pens. There is at most one for each permit.
+    /// Idle producer IDs, at most one per permit.
     pens: Mutex<Vec<(ClusterId, Pen)>>,
-    /// When Kafka last gave no producer id.
+    /// When Kafka last refused to assign a producer ID.
     refused_at: Mutex<Option<Instant>>,
     ledger: Mutex<Ledger>,
 }
 
 /// Why an attempt has failed.
 enum Setback {
-    /// Another attempt may pass in a moment.
+    /// A transient error; a prompt retry may succeed.
     Brief(Failure),
-    /// Kafka has turned the batch down, and has not stored it. Its message may quote a record.
+    /// Kafka rejected the batch without storing it. The error may quote a record.
     Refused(Code, Sensitive),
     Lasting(Failure),
 }
@@ -74,7 +74,7 @@ impl Producer {
         lock(&self.ledger).batch_of(key).map(|batch| batch.partition)
     }
 
-    /// The record will not be repeated.
+    /// Stops tracking a record that will not be retried.
     pub(super) fn forget(&self, key: Key) {
         lock(&self.ledger).forget(key);
     }
@@ -110,7 +110,7 @@ impl Producer {
                 continue;
             };
             match self.transmit(place, &batch).await {
-                // The cause may be a record that is not among these.
+                // The offending record may not be among these entries.
                 Err(Setback::Refused(..)) => fresh.push(entry),
                 outcome => outcome?,
             }
@@ -123,7 +123,7 @@ impl Producer {
         let bytes = self.encode(&pen, place, &fresh).map_err(Setback::Lasting)?;
         let keys = fresh.iter().map(|entry| entry.key).collect();
         let batch = Arc::new(Sealed::new(cluster.clone(), place.1, keys, bytes));
-        // The caller may give up at any moment, so the batch is noted before it leaves.
+        // Track the batch before sending, because the caller may cancel at any time.
         lock(&self.ledger).note(&batch, fresh.iter().map(|entry| size(entry.record)));
         let outcome = self.transmit(place, &batch).await;
         let pen = match outcome {
@@ -176,7 +176,7 @@ impl Producer {
         let answer = leader.ask(timeout, request).await.map_err(Setback::Lasting)?;
         leader.throttle(answer.throttle_time_ms);
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        let result = result.ok_or_else(|| Setback::Lasting(misfit("the partition is left out")))?;
+        let result = result.ok_or_else(|| Setback::Lasting(misfit("the partition is missing")))?;
         let code = match Code::try_from_code(result.error_code) {
             None | Some(Code::DuplicateSequenceNumber) => return Ok(()),
             Some(code) => code,
@@ -210,7 +210,7 @@ impl Producer {
                 Some(code) if code.is_retriable() => {
                     return Err(Setback::Brief(failure(code, None)));
                 }
-                // Before Kafka 2.8, a user who may write needs another right for an id.
+                // Before Kafka 2.8, a producer ID requires a separate permission.
                 Some(_) => {}
             }
         }
@@ -252,7 +252,7 @@ impl Producer {
     }
 }
 
-/// Whether Kafka has lost track of a producer. The records pass in the next epoch.
+/// Whether Kafka has lost the producer's state. A retry in the next epoch succeeds.
 const fn is_about_numbers(code: Code) -> bool {
     matches!(
         code,

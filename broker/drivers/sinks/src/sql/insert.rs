@@ -1,6 +1,6 @@
-//! Turns an `INSERT` of one row into one of many rows. Pure.
+//! Rewrites a single-row `INSERT` as a multi-row `INSERT`. Pure.
 //!
-//! Only the plain form is recognised. Any other statement runs once for each row.
+//! Only the plain form is recognised. Any other statement runs once per row.
 
 use std::fmt::Write as _;
 

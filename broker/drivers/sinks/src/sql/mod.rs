@@ -1,4 +1,4 @@
-//! The sinks `postgresql` and `mysql`. A batch is one transaction.
+//! The PostgreSQL and MySQL sinks. Each batch is one transaction.
 
 mod insert;
 #[cfg(feature = "mysql")]
@@ -17,14 +17,14 @@ use futures::future::BoxFuture;
 
 use crate::{Driver, Item, Link, Outcome, Result, batch};
 
-/// Most parameters of one statement. The protocols count them in 16 bits.
+/// Maximum parameters per statement. The protocols use a 16-bit count.
 const PARAMETERS_MAX: usize = 32_000;
 
 /// A statement with its rows. Without rows, the server only checks the statement.
 pub(crate) struct Job {
     statement: Arc<str>,
     rows: usize,
-    /// The parameters of all rows, one row after the other.
+    /// The parameters of all rows, in row-major order.
     values: Vec<Value>,
 }
 
@@ -39,7 +39,7 @@ impl Job {
         (0..self.rows).map(move |row| &self.values[row * width..][..width])
     }
 
-    /// The same work as a few statements with many rows each, if that has the same effect.
+    /// Merges the rows into a few multi-row statements, if that is equivalent.
     fn merged(&self) -> Option<Vec<(String, &[Value])>> {
         let width = self.width();
         let rows_max = PARAMETERS_MAX.checked_div(width).filter(|max| *max > 1 && self.rows > 1)?;
@@ -56,7 +56,7 @@ impl<P: Protocol<Request = Job, Reply = Outcome>> Driver for Sql<P> {
         Box::pin(async move {
             let statements = if statements.is_empty() { &["SELECT 1"] } else { statements };
             for &statement in statements {
-                // A refusal is about the missing values, and says nothing about real ones.
+                // Ignore rejections: they result from the probe's missing values.
                 self.0
                     .send(Job { statement: statement.into(), rows: 0, values: Vec::new() })
                     .await?;

@@ -1,4 +1,4 @@
-//! Transactions in MySQL and MariaDB.
+//! Sink transactions and error classification for MySQL and MariaDB.
 
 use std::time::Duration;
 
@@ -12,29 +12,29 @@ use mysql_async::{Conn, Error, ServerError, Statement, Value as Cell};
 use super::{Job, login};
 use crate::{Outcome, Result};
 
-/// The classes of SQLSTATE that blame values. Triggers signal 45.
+/// SQLSTATE classes that indicate bad data. Triggers signal 45.
 const DATA_CLASSES: [&str; 6] = ["01", "21", "22", "23", "44", "45"];
-/// Errors that blame values without such a class: sizes, character sets, arguments of functions,
-/// partitions, checks and JSON.
+/// Data errors outside those classes: sizes, character sets, function arguments, partitions, checks
+/// and JSON.
 const DATA_ERRORS: [u16; 22] = [
     1118, 1210, 1267, 1270, 1271, 1300, 1301, 1366, 1369, 1411, 1525, 1526, 1977, 3819, 3854, 3988,
     4035, 4036, 4037, 4038, 4039, 4040,
 ];
-/// A value is too long, is no value of its column's type, or its key exists.
+/// A value is too long, invalid for its column type, or a duplicate key.
 const REFUSED: [u16; 5] = [1062, 1264, 1265, 1366, 1406];
-/// How the SQLSTATEs start that blame the server: connections, read-only transactions, deadlocks and
+/// SQLSTATE prefixes for server problems: connections, read-only transactions, deadlocks and
 /// interrupted queries.
 const UNAVAILABLE: [&str; 4] = ["08", "25", "40", "70"];
 /// The server is read-only.
 const READ_ONLY: u16 = 1290;
 /// A column has neither a value nor a default.
 const NO_DEFAULT: u16 = 1364;
-/// More warnings that mean a loss: NULL, range, truncation, foreign keys and checks.
+/// Further warnings that indicate data loss: NULL, range, truncation, foreign keys and checks.
 const LOSS_WARNINGS: [u16; 9] = [1048, 1216, 1263, 1264, 1265, 1292, 1406, 1452, 4025];
-/// Most bytes that a parameter adds to a packet, beside its content.
+/// Maximum packet overhead per parameter, in bytes.
 const PARAMETER_OVERHEAD: usize = 24;
-/// Seconds after which the server ends an idle connection. That frees the locks of a broker that
-/// has vanished. The pool uses no connection for longer.
+/// Server-side idle timeout, which releases the locks of a crashed broker. It exceeds the pool's
+/// maximum connection age.
 const IDLE_SECONDS_MAX: u32 = 90;
 
 pub(crate) struct Server {
@@ -169,7 +169,7 @@ fn is_about_data(error: &ServerError) -> bool {
         || DATA_CLASSES.iter().any(|class| error.state.starts_with(class))
 }
 
-/// The error of a statement that got no values, and so can't quote any.
+/// Converts the error of a statement without values, which needs no redaction.
 fn failure(error: Error) -> Failure {
     let Error::Server(error) = error else { return error.into() };
     let text = format!("{} (error {})", error.message, error.code);
@@ -180,7 +180,7 @@ fn failure(error: Error) -> Failure {
     }
 }
 
-/// A failure of the server after it has got values.
+/// Converts a server failure that occurred after values were sent.
 fn outage(error: Error) -> Failure {
     let Error::Server(error) = error else { return error.into() };
     Failure::Source(describe(error.code, &error.message).to_string())

@@ -1,6 +1,6 @@
-//! A rule's value as a parameter of the type that PostgreSQL expects. Pure.
+//! Encodes rule values as PostgreSQL parameters. Pure.
 //!
-//! Values travel as text. The server's own parser thus accepts or refuses them, for every type.
+//! Values are sent in text format, so the server's parser validates them for every type.
 
 use std::error::Error;
 use std::fmt::{self, Write as _};
@@ -41,9 +41,9 @@ impl ToSql for Parameter<'_> {
     to_sql_checked!();
 }
 
-/// The types of a row's parameters, with `bigint` where a value exceeds `integer`.
+/// Returns a row's parameter types, with `bigint` where a value exceeds `integer`.
 ///
-/// The server takes the parameter of `$1 / 1000` for an `integer`, which no time in milliseconds fits.
+/// The server infers `integer` for `$1 / 1000`, which is too small for a timestamp in milliseconds.
 pub(super) fn widened(types: &[Type], values: &[Value]) -> Vec<Type> {
     let mut types = types.to_vec();
     for (value, index) in values.iter().zip((0..types.len()).cycle()) {
@@ -71,7 +71,7 @@ fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
         {
             write!(out, "{time}")
         }
-        // The array's text form needs the hexadecimal one.
+        // Array literals require the hex format.
         (_, &Type::BYTEA, _) => {
             out.put_slice(b"\\x");
             HEXLOWER.encode_write(&value.to_bytes(), out)
@@ -92,7 +92,7 @@ fn write_text(value: &Value, ty: &Type, out: &mut BytesMut) -> fmt::Result {
     }
 }
 
-/// A number counts milliseconds since 1970.
+/// Numbers are Unix milliseconds.
 fn time(value: &Value) -> Option<Timestamp> {
     match *value {
         Value::Int(milliseconds) => Timestamp::from_millisecond(milliseconds).ok(),

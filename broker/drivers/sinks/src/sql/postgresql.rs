@@ -1,7 +1,7 @@
-//! Transactions in PostgreSQL.
+//! Sink transactions and error classification for PostgreSQL.
 //!
-//! A prepared statement lives within one transaction. It thus leaves no state in a pooler, and has
-//! the present types after an `ALTER TABLE`.
+//! Prepared statements last for one transaction, so they leave no state in a connection pooler and
+//! use the current types after an `ALTER TABLE`.
 
 use std::time::Duration;
 
@@ -20,21 +20,22 @@ use super::parameter::{Parameter, widened};
 use super::{Job, login};
 use crate::{Outcome, Result};
 
-/// How the SQLSTATEs start that pass by themselves or need an administrator: connections, a standby,
-/// deadlocks, a full disk, locks, shutdown and damaged files.
+/// SQLSTATE prefixes for errors that are transient or need an administrator: connections, a
+/// standby, deadlocks, a full disk, locks, shutdown and corrupt files.
 const UNAVAILABLE: [&str; 10] = ["08", "25", "28", "40", "53", "55", "57", "58", "XX001", "XX002"];
-/// How the SQLSTATEs start that a check without values reports: they blame the statement, the schema
-/// or the rights.
+/// SQLSTATE prefixes that a probe without values reports: errors in the statement, the schema or
+/// the privileges.
 const SETUP: [&str; 5] = ["2200H", "26", "3D", "3F", "42"];
-/// A limit for one statement or transaction, which fewer rows may keep to.
+/// A per-statement or per-transaction limit, which a smaller batch may satisfy.
 const LIMIT_EXCEEDED: &str = "53400";
-/// A value is too long, or its key exists.
+/// A value is too long, or a duplicate key.
 const REFUSED: [&str; 2] = ["22001", "23505"];
-/// Gives a transaction that has changed nothing a record in the log. Without one, `COMMIT` doesn't wait
-/// for a synchronous standby. The rows that it found may be of a commit whose wait was cancelled.
+/// Forces a WAL record for a transaction that changed nothing. Otherwise `COMMIT` does not wait for
+/// a synchronous standby, although the rows it found may come from a commit whose wait was
+/// cancelled.
 const WAIT_FOR_STANDBY: &str = "SELECT pg_logical_emit_message(true, 'dunlin', '') \
     WHERE current_setting('synchronous_standby_names') <> '' AND txid_current_if_assigned() IS NULL";
-/// The statements that `EXPLAIN` takes.
+/// The statements that `EXPLAIN` supports.
 const EXPLAINABLE: [&str; 6] = ["INSERT", "UPDATE", "DELETE", "MERGE", "SELECT", "WITH"];
 
 pub(crate) struct Server {
@@ -80,7 +81,7 @@ impl Protocol for Server {
 
 impl Server {
     async fn transact(&self, client: &Client, job: &Job, commit: &str) -> Result<Outcome> {
-        // The locks of a broker that has vanished would hold up the one that repeats its batch.
+        // A crashed broker's locks would block the broker that retries its batch.
         let begin = format!(
             "BEGIN; SET LOCAL idle_in_transaction_session_timeout = {}",
             self.timeout.as_millis()
@@ -127,7 +128,7 @@ async fn run(client: &Client, mut statement: Statement, job: &Job) -> Result<Out
     judge(write(client, &statement, job).await)
 }
 
-/// Rights and the target of `ON CONFLICT` are only checked when the server makes a plan.
+/// Privileges and the `ON CONFLICT` target are checked only during planning.
 async fn explain(client: &Client, text: &str, types: &[Type]) -> Result<(), Error> {
     let verb = text.split_whitespace().next().unwrap_or_default();
     if EXPLAINABLE.iter().any(|known| known.eq_ignore_ascii_case(verb)) {
@@ -143,7 +144,7 @@ async fn write(client: &Client, statement: &Statement, job: &Job) -> Result<(), 
         }
         return Ok(());
     }
-    // The rows leave in order, without a wait for replies.
+    // Pipeline the rows in order.
     let mut replies = FuturesOrdered::new();
     for row in job.each_row() {
         replies.push_back(
@@ -183,7 +184,7 @@ fn judge(result: Result<(), Error>) -> Result<Outcome> {
     })
 }
 
-/// The error of a server that works. Any other error is a failure.
+/// Extracts a statement error from a healthy server. Any other error is a failure.
 fn objection(error: &Error) -> Result<&DbError> {
     match error.as_db_error() {
         Some(error) if is_among(error, &UNAVAILABLE) => {
@@ -198,7 +199,7 @@ fn is_among(error: &DbError, starts: &[&str]) -> bool {
     starts.iter().any(|start| error.code().code().starts_with(start))
 }
 
-/// The error of a statement that got no values, and so can't quote any.
+/// Formats the error of a statement without values, which needs no redaction.
 fn reason(error: &DbError) -> String {
     format!("{} (SQLSTATE {})", error.message(), error.code().code())
 }

@@ -1,4 +1,4 @@
-//! The sink `kafka`. The cases share one server, because its start is slow.
+//! Kafka sink tests. They share one server because it starts slowly.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Each sink against its real server.
+//! Tests of each sink against a real server.
 #![allow(clippy::unwrap_used)]
 
 mod kafka;

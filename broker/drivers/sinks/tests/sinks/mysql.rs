@@ -1,4 +1,4 @@
-//! The sink `mysql`.
+//! MySQL sink tests.
 
 use broker_config::{SinkSpec, SqlSink};
 use broker_sinks::Sink;

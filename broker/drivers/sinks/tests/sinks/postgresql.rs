@@ -1,4 +1,4 @@
-//! The sink `postgresql`.
+//! PostgreSQL sink tests.
 
 use broker_config::{SinkSpec, SqlSink};
 use broker_sinks::Sink;

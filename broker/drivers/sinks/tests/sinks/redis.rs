@@ -1,4 +1,4 @@
-//! The sink `redis`.
+//! Redis sink tests.
 
 use broker_config::{RedisSink, SinkSpec};
 use broker_pipeline::Request;

@@ -1,4 +1,4 @@
-//! Batches, and short descriptions of their outcomes.
+//! Test helpers that build batches and summarise their outcomes.
 
 use std::time::{Duration, Instant};
 

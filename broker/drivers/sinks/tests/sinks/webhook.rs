@@ -1,4 +1,4 @@
-//! The sink `http`.
+//! HTTP sink tests.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};

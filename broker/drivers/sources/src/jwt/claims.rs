@@ -1,4 +1,4 @@
-//! The meaning of a signed token's claims. Pure.
+//! Validates JWT claims and maps them to an identity. Pure.
 
 use broker_config::JwtSource;
 use broker_logins::{Answer, Identity, Refusal};
@@ -14,7 +14,7 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
     let time = |name| claims.field(name, "a time", entry::number);
     let (Ok(expires_at), Ok(not_before)) = (time("exp"), time("nbf")) else { return Ok(INVALID) };
     let leeway = config.leeway_seconds.unwrap_or(LEEWAY_SECONDS_DEFAULT);
-    // Amazon Cognito's access tokens name their application in `client_id` alone.
+    // Amazon Cognito access tokens identify their application only in `client_id`.
     let is_access = find(claims, "token_use").is_some_and(|kind| kind == "access");
     let audiences = find(claims, "aud")
         .filter(|aud| !aud.is_null())
@@ -39,19 +39,19 @@ pub(super) fn judge(config: &JwtSource, claims: &Entry, now: u64) -> Result<Answ
     Ok(Answer::Accepted(Identity { groups, quotas, expires_at, ..Identity::named(name) }))
 }
 
-/// The claim with the user name, and the claim with the groups.
+/// The username claim and the groups claim.
 pub(super) fn identity_claims(config: &JwtSource) -> [&str; 2] {
     let name = config.username_claim.as_deref().unwrap_or("sub");
     [name, config.groups_claim.as_deref().unwrap_or("groups")]
 }
 
-/// Whether the user name or a group is an email address that the issuer marks as unverified.
+/// Whether the username or a group is an email address that the issuer marks as unverified.
 pub(super) fn has_unverified_email(config: &JwtSource, claims: &Entry) -> bool {
     identity_claims(config).iter().any(|claim| email::is_marked_unverified(claims, claim))
 }
 
-/// The user of a token that only a service checks. A name is stored and logged, so a token without
-/// one goes by its digest.
+/// The username for a token that only a web service verifies. Names are stored and logged, so a
+/// token without one is identified by its digest.
 pub(super) fn name_or_digest(config: &JwtSource, claims: &Entry, token: &str) -> String {
     let claimed = find(claims, config.username_claim.as_deref().unwrap_or("sub"));
     claimed.and_then(entry::name).unwrap_or_else(|| {
@@ -68,8 +68,8 @@ fn groups(claims: &Entry, claim: &str) -> Result<Vec<String>> {
             Ok(scopes.split(' ').map(str::to_owned).collect())
         }
         Some(value) => entry::names(value).ok_or_else(|| wrong("is not a list of names")),
-        // An issuer leaves a long list out of the token. One of those groups might deny.
-        None if is_left_out(claims, claim) => Err(wrong("is kept outside the token")),
+        // Issuers omit long group lists from the token, and an omitted group might deny access.
+        None if is_left_out(claims, claim) => Err(wrong("is stored outside the token")),
         None => Ok(Vec::new()),
     }
 }

@@ -1,4 +1,4 @@
-//! Logs a person in by a browser: OpenID Connect's authorisation code flow with PKCE.
+//! Browser login with the OpenID Connect authorisation code flow and PKCE.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ use super::oauth::{Client, Tokens, Transport};
 use super::{claims, email, is_same_issuer, provider};
 use crate::entry::Entry;
 
-/// Longest time of each of the two steps.
+/// Timeout for each of the two steps.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Logins that the provider is asked about at the same time. Further ones wait.
+/// Maximum concurrent logins at the provider. Further logins wait.
 const LOGINS_MAX: usize = 8;
-/// A shorter client secret may be an ordinary word of an error, and masking it would give it away.
+/// A shorter client secret could match an ordinary word in an error, so masking would reveal it.
 const MASKED_BYTES_MIN: usize = 8;
 const SCOPES_DEFAULT: [&str; 2] = ["profile", "email"];
 
-/// The values that tie a provider's answer to one browser's request. It has no `Debug`.
+/// Secrets that bind a provider's response to one browser request. It has no `Debug`.
 pub struct CodeAttempt {
-    /// Comes back with the code. The caller compares it.
+    /// Returned with the code. The caller verifies it.
     pub state: String,
     /// Must be in the ID token.
     pub nonce: String,
@@ -46,13 +46,13 @@ pub struct CodeFlow {
     redirect_uri: String,
     tokens: JwtSource,
     keys: Keys,
-    /// The last discovery, and the Unix second until which it counts. It is locked during one.
+    /// The cached discovery result and its expiry in Unix seconds. Locked during discovery.
     discovered: Mutex<Option<(Result<Value>, u64)>>,
     turns: Semaphore,
 }
 
 impl CodeFlow {
-    /// Makes the client without any I/O. The provider sends browsers back to `redirect_uri`.
+    /// Creates the client without I/O. The provider redirects browsers to `redirect_uri`.
     pub fn new(config: &ConsoleOidc, redirect_uri: String) -> Self {
         provider::install();
         let tokens = JwtSource {
@@ -68,7 +68,7 @@ impl CodeFlow {
         Self { config: config.clone(), redirect_uri, tokens, keys, discovered, turns }
     }
 
-    /// The URL to which the browser goes. `now` is in Unix seconds.
+    /// Returns the authorisation URL for the browser. `now` is in Unix seconds.
     ///
     /// # Errors
     /// Why the provider can't be used, in one line.
@@ -101,10 +101,10 @@ impl CodeFlow {
         Ok(url.into())
     }
 
-    /// The person for whom the provider has issued `code`. `now` is in Unix seconds.
+    /// Redeems `code` and returns the authenticated user. `now` is in Unix seconds.
     ///
     /// # Errors
-    /// Why nobody is logged in, in one line without secrets.
+    /// Why the login failed, in one line without secrets.
     pub async fn finish(
         &self,
         code: &str,
@@ -122,7 +122,7 @@ impl CodeFlow {
         let token = tokens.id_token.secret().as_str();
         let header = jsonwebtoken::decode_header(token)?;
         if header.crit.is_some() || !self.keys.verify(&header, token, now).await? {
-            return Err(wrong("none of its published keys has signed the ID token"));
+            return Err(wrong("the ID token is not signed by any published key"));
         }
         let mut claims = Entry(insecure_decode_claims(token)?);
         check_addressee(&self.config, &claims, &attempt.nonce)?;
@@ -162,7 +162,7 @@ impl CodeFlow {
             .exchange_code(AuthorizationCode::new(code.into()))
             .set_pkce_verifier(PkceCodeVerifier::new(verifier.into()));
         request.request_async(&transport).await.map_err(|error| match (error, secret) {
-            // The login page shows this text to anybody, and a provider may quote the request.
+            // The public login page shows this text, and a provider may quote the request.
             (RequestTokenError::Request(error), Some(secret))
                 if secret.len() >= MASKED_BYTES_MIN =>
             {
@@ -188,11 +188,11 @@ impl CodeFlow {
             true => url.starts_with("https:"),
             false => self.config.tls.allows_url(url),
         };
-        let missing = || wrong(&format!("its discovery document has no {name} with https"));
+        let missing = || wrong(&format!("the discovery document has no {name} with https"));
         document[name].as_str().filter(is_safe).ok_or_else(missing)
     }
 
-    /// A failure is kept too, so that strangers can't make the broker flood the provider.
+    /// Failures are cached too, so that unauthenticated requests cannot flood the provider.
     async fn discovery(&self, now: u64) -> Result<Value> {
         let mut discovered = self.discovered.lock().await;
         if let Some((outcome, _)) = discovered.as_ref().filter(|(_, until)| now < *until) {
@@ -210,7 +210,7 @@ fn wrong(what: &str) -> Failure {
 }
 
 async fn in_time<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
-    let late = |_| Err(wrong("it did not answer in time"));
+    let late = |_| Err(wrong("the request timed out"));
     tokio::time::timeout(TIMEOUT, step).await.unwrap_or_else(late)
 }
 
@@ -218,9 +218,9 @@ async fn in_time<T>(step: impl Future<Output = Result<T>>) -> Result<T> {
 fn check_addressee(config: &ConsoleOidc, claims: &Entry, nonce: &str) -> Result<()> {
     let text = |name| claims.0.get(name).and_then(Value::as_str);
     if !text("iss").is_some_and(|named| is_same_issuer(named, &config.issuer)) {
-        Err(wrong("the ID token is of another issuer"))
+        Err(wrong("the ID token is from another issuer"))
     } else if text("nonce") != Some(nonce) {
-        Err(wrong("the ID token is of another login"))
+        Err(wrong("the ID token belongs to another login"))
     } else if text("azp").is_some_and(|party| party != config.client_id) {
         Err(wrong("the ID token is for another client"))
     } else {

@@ -1,4 +1,4 @@
-//! The console user that an ID token describes. Pure.
+//! Derives a console user from an ID token. Pure.
 
 use broker_config::JwtSource;
 use broker_logins::{Answer, Refusal};
@@ -31,7 +31,7 @@ impl ConsoleUser {
             _ if claims::has_unverified_email(config, claims) => {
                 return refuse("your email address is unverified; verify it at the provider");
             }
-            _ => return refuse("the ID token has a wrong audience or time"),
+            _ => return refuse("the ID token has a wrong audience or validity period"),
         };
         let [name_claim, groups_claim] = claims::identity_claims(config);
         let is_name_verified = email::may_grant_role(claims, name_claim, &identity.name);
@@ -69,7 +69,7 @@ pub(super) fn add_user_info(claims: &mut Entry, user_info: Value) -> Result<()> 
             }
             Ok(())
         }
-        _ => Err(Failure::Source("the response is not JSON about this user".to_owned())),
+        _ => Err(Failure::Source("the response is not JSON or describes another user".to_owned())),
     }
 }
 

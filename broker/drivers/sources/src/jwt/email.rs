@@ -1,22 +1,22 @@
-//! Whether a claim holds an email address that its issuer has verified. Pure.
+//! Checks whether the issuer has verified an email address claim. Pure.
 //!
-//! Many issuers let a user enter any address, so an unverified one proves nothing.
+//! Many issuers let users enter any address, so an unverified address cannot be trusted.
 
 use serde_json::{Map, Value};
 
 use super::claims::find;
 use crate::entry::{self, Entry};
 
-/// The claims that vouch for `email`. The second is that of Entra ID.
+/// Claims that mark `email` as verified. The second is specific to Entra ID.
 const FLAGS: [&str; 2] = ["email_verified", "xms_edov"];
 
-/// Whether the claim's name, which may be a path or a URL, says that it holds an address.
+/// Whether the claim name, which may be a path or URL, denotes an email address.
 pub(super) fn is_email_claim(claim: &str) -> bool {
     let last = claim.rsplit(['.', '/', ':']).next().unwrap_or_default().to_ascii_lowercase();
     matches!(last.as_str(), "email" | "emails" | "emailaddress" | "email_address" | "mail")
 }
 
-/// What the issuer says about this value of a claim; `None` if it says nothing.
+/// Whether the issuer marks this claim value as verified; `None` if unspecified.
 fn verification(claims: &Entry, claim: &str, value: &str) -> Option<bool> {
     let is_the_email = match find(claims, "email").and_then(Value::as_str) {
         Some(email) => email.eq_ignore_ascii_case(value),
@@ -38,7 +38,7 @@ pub(super) fn may_grant_role(claims: &Entry, claim: &str, value: &str) -> bool {
     verification(claims, claim, value).unwrap_or(!is_email_claim(claim))
 }
 
-/// Whether the claims lack any statement about the address.
+/// Whether the claims have no email verification flag.
 pub(super) fn lacks_flag(claims: &Entry) -> bool {
     FLAGS.iter().all(|flag| !claims.0.contains_key(*flag))
 }

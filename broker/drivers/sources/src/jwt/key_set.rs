@@ -1,4 +1,4 @@
-//! The keys that verify an issuer's tokens. Pure.
+//! Parses JWT verification keys and verifies token signatures. Pure.
 
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header};
 use serde_json::Value;
@@ -9,7 +9,7 @@ use x509_parser::prelude::{FromDer as _, Pem, SubjectPublicKeyInfo};
 
 use broker_remote::failure::{Failure, Result};
 
-/// Most keys of one issuer. A token without `kid` is tried with each.
+/// Maximum keys per issuer. A token without `kid` is tried against each.
 const KEYS_MAX: usize = 100;
 
 pub(super) struct KeySet(Vec<Key>);
@@ -28,7 +28,7 @@ impl KeySet {
         Self::new([Key::plain(DecodingKey::from_secret(secret))])
     }
 
-    /// Reads a JSON Web Key Set, a single key of one, or PEM. It keeps the public signing keys.
+    /// Parses a JSON Web Key Set, a single JWK, or PEM, keeping only public signing keys.
     pub(super) fn parse(text: &[u8]) -> Result<Self> {
         match serde_json::from_slice::<Value>(text) {
             Ok(set) => match set["keys"].as_array() {
@@ -47,7 +47,8 @@ impl KeySet {
         match keys.len() {
             1..=KEYS_MAX => Ok(Self(keys)),
             count => Err(Failure::Source(format!(
-                "found {count} public signing keys; give 1 to {KEYS_MAX}, as a JSON Web Key Set or in PEM"
+                "found {count} public signing keys; provide 1 to {KEYS_MAX}, as a JSON Web Key Set \
+                 or in PEM"
             ))),
         }
     }

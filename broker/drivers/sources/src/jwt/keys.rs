@@ -1,4 +1,4 @@
-//! Loads an issuer's keys, and follows their rotation.
+//! Loads, caches and refreshes a JWT issuer's signing keys.
 
 use std::time::Duration;
 
@@ -12,17 +12,17 @@ use broker_remote::failure::{Failure, Result};
 use broker_remote::{files, web};
 
 pub(super) const REFRESH_SECONDS_DEFAULT: u32 = 300;
-/// Least time between two loads. Forged tokens can't make the broker flood the issuer.
+/// Minimum interval between loads, so that forged tokens cannot flood the issuer.
 pub(super) const PAUSE_SECONDS: u64 = 2;
 
 pub(super) struct Keys {
     config: JwtSource,
     refresh_seconds: u64,
-    /// How long keys outlast their refresh time while the issuer is down.
+    /// How long stale keys remain usable while the issuer is down.
     grace_seconds: u64,
-    /// Shorter than the source's time-out, so that the old keys can still answer.
+    /// Shorter than the provider's timeout, to allow a fallback to cached keys.
     timeout: Duration,
-    /// The keys, and the time of their load.
+    /// The cached keys and their load time.
     held: RwLock<Option<(KeySet, u64)>>,
     /// The time and the outcome of the last load. It is locked during a load.
     last_load: Mutex<LastLoad>,
@@ -65,12 +65,14 @@ impl Keys {
             (Some((true, _)), _) => Ok(true),
             (_, Ok(())) => Ok(false),
             // The token may have a new key. Tokens with known keys still work.
-            (Some(_), Err(failure)) => Err(Failure::User(failure.text()).at("no known key fits")),
+            (Some(_), Err(failure)) => {
+                Err(Failure::User(failure.text()).at("no known key matches"))
+            }
             (None, Err(failure)) => Err(failure),
         }
     }
 
-    /// Whether the held keys verify the token, and their age; `None` without usable keys.
+    /// Whether the cached keys verify the token, and their age; `None` without usable keys.
     async fn try_held(&self, header: &Header, token: &str, now: u64) -> Option<(bool, u64)> {
         let held = self.held.read().await;
         let (keys, loaded_at) = held.as_ref()?;
@@ -85,7 +87,7 @@ impl Keys {
         {
             return outcome.clone();
         }
-        let late = |_| Err(Failure::Source("the keys did not arrive in time".into()));
+        let late = |_| Err(Failure::Source("timed out loading the signing keys".into()));
         let loaded =
             tokio::time::timeout(self.timeout, load(&self.config)).await.unwrap_or_else(late);
         let mut held = self.held.write().await;
@@ -113,7 +115,7 @@ async fn load(config: &JwtSource) -> Result<KeySet> {
     KeySet::parse(&web::get(&url, &config.tls).await?)
 }
 
-/// The issuer's document, which names its keys. Spec: OpenID Connect Discovery 1.0 section 4.
+/// Fetches the issuer's discovery document. Spec: OpenID Connect Discovery 1.0 section 4.
 pub(super) async fn discover(config: &JwtSource) -> Result<Value> {
     let issuer = config.issuer.as_deref().unwrap_or_default();
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
@@ -121,10 +123,10 @@ pub(super) async fn discover(config: &JwtSource) -> Result<Value> {
     let document: Value = serde_json::from_slice(&body).unwrap_or_default();
     let fault = match (document["issuer"].as_str(), document["jwks_uri"].as_str()) {
         (Some(named), _) if !super::is_same_issuer(named, issuer) => {
-            format!("names the issuer {named:?}; set that as issuer")
+            format!("specifies the issuer {named:?}; set that as issuer")
         }
         (_, Some(keys)) if issuer.starts_with("https:") && !keys.starts_with("https:") => {
-            "names keys without https; set jwks_url".to_owned()
+            "specifies a jwks_uri without https; set jwks_url".to_owned()
         }
         (Some(_), Some(_)) => return Ok(document),
         _ => "is not a discovery document; check issuer, or set jwks_url".to_owned(),

@@ -1,4 +1,4 @@
-//! The source `jwt`: the client brings a signed token.
+//! The JWT identity provider, which authenticates clients by signed tokens.
 
 mod claims;
 mod code_flow;
@@ -60,7 +60,7 @@ impl Jwt {
         })
     }
 
-    /// The client's token and its unverified claims, if it names this source's issuer.
+    /// Returns the client's token and its unverified claims, if the issuer matches this provider.
     fn token<'a>(&self, question: &'a Question) -> Option<(&'a str, Entry)> {
         let text = match self.config.token_from {
             TokenFrom::Password => text_password(question)?,
@@ -69,7 +69,7 @@ impl Jwt {
         let token = text.strip_prefix("Bearer ").unwrap_or(text).trim();
         let claims = insecure_decode_claims(token).ok();
         if self.config.trusts_service() {
-            // The service may know tokens of any form. Web servers hang up on a very long header.
+            // The service may accept opaque tokens. Web servers disconnect on very long headers.
             let fits = (1..=SERVICE_TOKEN_BYTES_MAX).contains(&token.len());
             return fits.then(|| (token, Entry(claims.unwrap_or_default())));
         }
@@ -79,7 +79,7 @@ impl Jwt {
         is_ours.then_some((token, claims))
     }
 
-    /// Removes the claims that have another purpose than to restrict the login.
+    /// Removes claims that are not meant as login restrictions.
     fn restrictions(&self, mut claims: Entry) -> Entry {
         // Groups are read only from a token that the broker verifies itself.
         if let Some(groups) =
@@ -99,7 +99,7 @@ impl Jwt {
         claims
     }
 
-    /// What the token itself says.
+    /// Validates the token locally.
     async fn judge(&self, token: &str, claims: &Entry, now: u64) -> Result<Answer> {
         if self.config.trusts_service() {
             return Ok(Answer::Accepted(Identity::named(claims::name_or_digest(
@@ -117,7 +117,7 @@ impl Jwt {
     }
 }
 
-/// Issuers differ in whether their name ends with a slash, and people overlook it.
+/// Ignores a trailing slash, which varies between issuers and is easily overlooked.
 fn is_same_issuer(one: &str, other: &str) -> bool {
     one.trim_end_matches('/') == other.trim_end_matches('/')
 }

@@ -1,4 +1,4 @@
-//! Lets jsonwebtoken verify signatures with ring, which the broker has for TLS. Pure.
+//! A jsonwebtoken crypto provider based on ring, which the broker already uses for TLS. Pure.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;

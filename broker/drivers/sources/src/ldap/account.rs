@@ -1,4 +1,4 @@
-//! The state of an account, as the various directories record it. Pure.
+//! LDAP account status (disabled, locked, expired) across directory servers. Pure.
 
 use broker_logins::Refusal;
 use ldap3::SearchEntry;
@@ -17,16 +17,17 @@ pub(super) const ATTRIBUTES: [&str; 9] = [
 ];
 /// The bit of `userAccountControl` for a disabled account.
 const ACCOUNT_DISABLE: u64 = 2;
-/// The `pwdAccountLockedTime` of an administrator's lock. Other values follow wrong passwords, which
-/// anybody can send, so they must not end the user's connections.
+/// The `pwdAccountLockedTime` of an administrative lock. Other values result from failed logins,
+/// which anyone can cause, so they must not disconnect the user.
 const LOCKED_FOR_GOOD: &str = "000001010000";
 /// Active Directory counts in 100 ns from the year 1601.
 const TICKS_PER_SECOND: u64 = 10_000_000;
 const SECONDS_BEFORE_UNIX: u64 = 11_644_473_600;
-/// Its codes for wrong hours or workstation, and an expired, disabled or locked password or account.
+/// Active Directory codes for logon hours, workstation, and an expired, disabled or locked password
+/// or account.
 const RESTRICTIONS: [&str; 7] = ["530", "531", "532", "533", "701", "773", "775"];
 
-/// The values of an attribute, whatever the case of its name.
+/// Returns an attribute's values, matching its name case-insensitively.
 pub(super) fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String] {
     let found = entry.attrs.iter().find(|(name, _)| name.eq_ignore_ascii_case(attribute));
     found.map_or(&[], |(_, values)| values)
@@ -48,10 +49,10 @@ pub(super) fn is_disabled(user: &SearchEntry, now: u64) -> bool {
         || expires_at(user).is_some_and(|end| end <= now)
 }
 
-/// The earliest end of the account in Unix seconds.
+/// The account's earliest expiry, in Unix seconds.
 pub(super) fn expires_at(user: &SearchEntry) -> Option<u64> {
     let set = |attribute| number(user, attribute).filter(|n| (1..i64::MAX as u64).contains(n));
-    // A time that can't be read counts as past.
+    // Treat an unparsable time as expired.
     let time = |attribute| Some(generalized_time(values(user, attribute).first()?).unwrap_or(0));
     let ends = [
         set("accountExpires")
@@ -71,8 +72,7 @@ fn generalized_time(text: &str) -> Option<u64> {
     time.as_second().try_into().ok()
 }
 
-/// The meaning of a bind's result code; `None` if it says nothing about the user.
-/// Spec: RFC 4511 appendix A.
+/// Classifies a bind result code; `None` if it is not user-specific. Spec: RFC 4511 appendix A.
 pub(super) fn refusal(code: u32, message: &str) -> Option<Refusal> {
     let detail = message.split(", ").find_map(|part| part.strip_prefix("data "));
     match code {

@@ -1,4 +1,4 @@
-//! Connections to a directory. A bind changes a connection's user, so searches have their own.
+//! LDAP connections. A bind changes a connection's identity, so searches use separate connections.
 
 use std::time::Duration;
 
@@ -24,10 +24,10 @@ async fn open(config: &LdapSource, timeout: Duration) -> Result<Connection> {
     if config.tls.mode != TlsMode::Disable || config.url.starts_with("ldaps:") {
         settings = settings.set_starttls(true).set_config(client_config(&config.tls).await?.into());
     }
-    // The library waits for ever if a server hangs up at StartTLS, as one on an ldaps port does.
-    // This limit ends before that of the question, so that the log gets the advice.
+    // The library hangs if the server disconnects on StartTLS, as an ldaps port does. This timeout
+    // is shorter than the request's, so that the advice is logged.
     let opening = LdapConnAsync::with_settings(settings, &config.url);
-    let advice = "no connection in time: check the address, and write ldaps:// for a TLS port";
+    let advice = "connection timed out: check the address, and use ldaps:// for a TLS port";
     let opened = tokio::time::timeout(timeout * 9 / 10, opening).await;
     let (socket, ldap) = opened.map_err(|_| Failure::Source(advice.into()))??;
     Ok((ldap, SocketTask::spawn(socket.drive())))
@@ -40,7 +40,7 @@ pub(super) struct Search {
     pub(super) attributes: Vec<String>,
 }
 
-/// Searches as the broker's account, with the source's time-out.
+/// Runs searches as the broker's account, with the provider's timeout.
 pub(super) struct Searches(pub(super) LdapSource, pub(super) Duration);
 
 impl Protocol for Searches {
@@ -108,8 +108,8 @@ impl Protocol for Binds {
         (ldap, _): &mut Connection,
         (dn, password): &Self::Request,
     ) -> Result<Self::Reply> {
-        // Such a bind is anonymous, and succeeds. Some servers end a password at NUL.
-        // Spec: RFC 4513 section 5.1.2.
+        // Such a bind is anonymous, and succeeds. Some servers truncate a password at NUL. Spec:
+        // RFC 4513 section 5.1.2.
         if dn.is_empty() || password.is_empty() || password.contains('\0') {
             return Ok(Err(Refusal::WrongPassword));
         }

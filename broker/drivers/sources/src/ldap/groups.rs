@@ -1,4 +1,4 @@
-//! Finds a user's groups in a directory.
+//! Resolves a user's LDAP groups.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::{Directory, fill};
 use crate::entry;
 use broker_remote::failure::{Failure, Result};
 
-/// Most groups whose parents one search asks for.
+/// Maximum groups per parent search.
 const GROUPS_PER_SEARCH: usize = 100;
 
 impl Directory {
@@ -32,9 +32,7 @@ impl Directory {
             identity.grants.extend(found.iter().flat_map(|group| grants(config, group)));
             found.into_iter().map(|group| group.dn).collect()
         } else if user.attrs.keys().any(|name| name.contains(";range=")) {
-            return Err(Failure::User(
-                "the directory sends a part of memberOf; set group_filter".into(),
-            ));
+            return Err(Failure::User("the directory truncates memberOf; set group_filter".into()));
         } else {
             values(user, "memberOf").iter().cloned().collect()
         };
@@ -53,7 +51,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Adds the groups of groups. Each is asked about once, so a cycle ends.
+    /// Resolves nested groups. Each group is queried once, so cycles terminate.
     async fn add_parents(&self, groups: &mut BTreeSet<String>) -> Result<()> {
         let mut open: Vec<String> = groups.iter().cloned().collect();
         while !open.is_empty() {
@@ -79,7 +77,7 @@ impl Directory {
     }
 }
 
-/// The topics of a group for mosquitto-go-auth. A missing access means all, and a malformed one none.
+/// A group's mosquitto-go-auth topics. A missing access value grants all; a malformed one, none.
 fn grants(config: &LdapSource, group: &SearchEntry) -> Vec<Grant> {
     let of = |name: &Option<String>| name.as_ref().map_or(&[][..], |name| values(group, name));
     let access = of(&config.acl_access_attribute)

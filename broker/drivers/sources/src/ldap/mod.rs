@@ -1,4 +1,4 @@
-//! The source `ldap`: it searches for the user's entry, and binds as that entry.
+//! The LDAP identity provider, which searches for the user's entry and binds as it.
 
 mod account;
 mod connection;
@@ -45,7 +45,7 @@ impl Directory {
         ] {
             if filter.as_ref().is_some_and(|filter| ldap3::parse_filter(filter).is_err()) {
                 return Err(Failure::Source(format!(
-                    "write {key} as a filter such as {GENERIC_FILTER}"
+                    "{key} must be a filter such as {GENERIC_FILTER}"
                 )));
             }
         }
@@ -70,7 +70,7 @@ impl Directory {
         self.config.flavor == LdapFlavor::ActiveDirectory
     }
 
-    /// The user name without `DOMAIN\`; `None` if it names another domain.
+    /// Strips `DOMAIN\` from the username; `None` if it specifies another domain.
     fn login<'a>(&self, username: &'a str) -> Option<&'a str> {
         match username.split_once('\\').filter(|_| self.is_active_directory()) {
             Some((named, login)) => {
@@ -101,13 +101,15 @@ impl Directory {
         let filter = fill(&self.user_filter, login, "");
         let mut found = self.search(&self.config.base_dn, filter, &wanted).await?;
         if found.len() > 1 {
-            return Err(Failure::User("user_filter finds several users; make it find one".into()));
+            return Err(Failure::User(
+                "user_filter matches several users; it must match one".into(),
+            ));
         }
         Ok(found.pop())
     }
 
-    /// The attribute that names a user. An account name is unique in one domain only. So in a forest,
-    /// a user of another domain than that of `base_dn` goes by its principal name, whoever else exists.
+    /// Selects the username attribute. Account names are unique only within a domain, so a user
+    /// outside the domain of `base_dn` is always identified by principal name.
     async fn name_attribute(&self, user: &SearchEntry) -> Result<Option<&str>> {
         let attribute = self.name_attribute.as_deref();
         let domain = Dn::parse(&user.dn).domain();
@@ -119,7 +121,7 @@ impl Directory {
         if self.config.username_attribute.is_none() {
             return Ok(Some(PRINCIPAL_NAME));
         }
-        // The settings ask for account names. Two people must not share one.
+        // Account names are explicitly configured, so they must be unique.
         if let Some(name) = account::values(user, ACCOUNT_NAME).first() {
             let filter = format!("(&(objectClass=user)({ACCOUNT_NAME}={}))", ldap_escape(name));
             if self.search(&self.config.base_dn, filter, &[]).await?.len() > 1 {
@@ -132,7 +134,7 @@ impl Directory {
     }
 
     async fn identity(&self, user: &SearchEntry, login: &str) -> Result<Identity> {
-        // A directory ignores case and spaces, so its own spelling names the user.
+        // Directories ignore case and spaces, so use the stored spelling as the username.
         let name = match self.name_attribute(user).await? {
             None => login,
             Some(attribute) => account::values(user, attribute).first().ok_or_else(|| {
@@ -170,7 +172,7 @@ impl Ask for Directory {
     }
 }
 
-/// Puts escaped values into a filter. A placeholder inside a value stays text.
+/// Substitutes escaped values into a filter. Placeholders inside values are not expanded.
 fn fill(filter: &str, username: &str, dn: &str) -> String {
     let parts = filter.split("{username}").map(|part| part.replace("{dn}", &ldap_escape(dn)));
     parts.collect::<Vec<_>>().join(&ldap_escape(username))

@@ -1,4 +1,4 @@
-//! The sources `postgresql` and `mysql`: the queries, and the meaning of their rows.
+//! The PostgreSQL and MySQL identity providers: runs the queries and interprets their rows.
 
 #[cfg(feature = "mysql")]
 mod mysql;
@@ -88,12 +88,12 @@ impl Sql {
         }
     }
 
-    /// Whether the database knows the user of a token.
+    /// Whether a token's user exists in the database.
     pub(crate) async fn knows(&self, username: &str) -> Result<bool> {
         Ok(self.config.query.is_empty() || self.counts(&self.config.query, username).await?)
     }
 
-    /// Asks the superuser query and the ACL query of mosquitto-go-auth.
+    /// Runs the mosquitto-go-auth superuser and ACL queries.
     pub(crate) async fn add_rights(&self, identity: &mut Identity) -> Result<()> {
         if let Some(text) = &self.config.superuser_query {
             identity.is_superuser = self.counts(text, &identity.name).await?;
@@ -133,7 +133,7 @@ impl Ask for Sql {
     }
 }
 
-/// Each row of the ACL query grants its first column, whatever the others say.
+/// Rejects condition columns: an ACL row grants its first column unconditionally.
 fn check_unconditional(row: &Row) -> Result<()> {
     let has = |name: &&str| row.iter().any(|(column, _)| column.eq_ignore_ascii_case(name));
     match CONDITIONS.into_iter().find(has).filter(|_| row.len() > 1) {
@@ -149,7 +149,7 @@ fn login(config: &SqlSource) -> Login<'_> {
     Login { address, username: username.as_ref(), password: password.as_ref(), tls }
 }
 
-/// Makes one entry of the rows of a join. They may differ in their groups only.
+/// Merges the rows of a join into one entry. They may differ only in their groups.
 fn merge(rows: Vec<Row>) -> Result<Option<Entry>> {
     let (mut merged, mut groups) = (None, Vec::new());
     for row in rows {
@@ -165,7 +165,9 @@ fn merge(rows: Vec<Row>) -> Result<Option<Entry>> {
                 || restrictions::named(name).is_some()
         });
         if merged.as_ref().is_some_and(|other| *other != entry) {
-            return Err(Failure::User("the query finds several users; make it find one".into()));
+            return Err(Failure::User(
+                "the query returns several users; it must return one".into(),
+            ));
         }
         merged = Some(entry);
     }

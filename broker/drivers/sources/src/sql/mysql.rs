@@ -1,4 +1,4 @@
-//! Asks MySQL and MariaDB.
+//! Identity queries for MySQL and MariaDB.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use broker_remote::mysql::{describe, options, set_if_known};
 use broker_remote::pool::Protocol;
 use broker_remote::web::REPLY_BYTES_MAX;
 
-/// Errors of a user name with characters that the column's character set lacks.
+/// Errors for a username that the column's character set cannot represent.
 const IMPOSSIBLE_TEXT: [u16; 6] = [1267, 1270, 1271, 1300, 3854, 3988];
 /// Errors that depend on one user's data: a subquery with several rows, and wrong values.
 const WRONG_DATA: [u16; 5] = [1242, 1292, 1366, 1411, 1525];
@@ -37,8 +37,8 @@ impl Protocol for Server {
     async fn connect(&self) -> Result<Conn> {
         let options = options(login(&self.config), &self.config.database).await?;
         let mut connection = Conn::new(options.max_allowed_packet(Some(REPLY_BYTES_MAX))).await?;
-        // The server must end abandoned queries, and must not cut a list of groups short.
-        // MariaDB knows the first variable, and MySQL the second.
+        // The server must abort abandoned queries and must not truncate group lists. MariaDB
+        // supports the first variable, and MySQL the second.
         for setting in [
             format!("max_statement_time = {}", self.timeout.as_secs_f64()),
             format!("max_execution_time = {}", self.timeout.as_millis()),

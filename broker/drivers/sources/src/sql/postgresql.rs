@@ -1,4 +1,4 @@
-//! Asks PostgreSQL. A query is one unnamed statement, which keeps no state in a pooler.
+//! Identity queries for PostgreSQL. Unnamed statements leave no state in a connection pooler.
 
 use std::error::Error;
 use std::pin::pin;
@@ -20,7 +20,7 @@ use broker_remote::postgresql::{Connection, describe};
 
 /// PostgreSQL counts time from the year 2000.
 const EPOCH_UNIX_SECONDS: i64 = 946_684_800;
-/// The user name can't be a value of the column, such as a UUID or a text in Latin-1.
+/// Errors for a username that is invalid for the column type, such as UUID or Latin-1 text.
 const IMPOSSIBLE_VALUE: [SqlState; 4] = [
     SqlState::INVALID_TEXT_REPRESENTATION,
     SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
@@ -74,14 +74,14 @@ impl Protocol for Server {
     }
 }
 
-/// Has the library look up types such as `citext` now, within one transaction.
+/// Preloads types such as `citext` within one transaction.
 ///
-/// It would otherwise ask while rows are unread, which stalls a long reply. It also asks by a named
-/// statement, which a pooler loses between transactions.
+/// The library would otherwise look them up while rows are unread, which stalls a long reply. It
+/// also uses a named statement, which a pooler loses between transactions.
 async fn learn_types(client: &Client, queries: Vec<&String>) -> Result<(), tokio_postgres::Error> {
     client.batch_execute("BEGIN; SAVEPOINT types").await?;
     for query in queries {
-        // A wrong query gives its error when it runs.
+        // An invalid query reports its error when it runs.
         if client.prepare(query).await.is_err() {
             client.batch_execute("ROLLBACK TO types").await?;
         }
@@ -89,7 +89,7 @@ async fn learn_types(client: &Client, queries: Vec<&String>) -> Result<(), tokio
     client.batch_execute("DEALLOCATE ALL; COMMIT").await
 }
 
-/// Whether the server blames the parameter, and not stored data. PostgreSQL says so from version 14 on.
+/// Whether the parameter, rather than stored data, caused the error. Requires PostgreSQL 14.
 fn is_about_the_name(error: &tokio_postgres::Error) -> bool {
     error.as_db_error().and_then(|error| error.where_()).is_some_and(|place| place.contains("$1"))
 }
@@ -112,7 +112,7 @@ async fn select(client: &Client, query: &Query) -> Result<Vec<Row>, tokio_postgr
     Ok(rows)
 }
 
-/// A bound value in text form. The server gives it the type that the query needs.
+/// A parameter in text format, whose type the server infers.
 #[derive(Debug)]
 struct Untyped(String);
 
@@ -176,7 +176,7 @@ fn uuid(bits: u128) -> String {
     [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }
 
-/// A `numeric` that is whole and not negative. Its digits have the base 10,000.
+/// Decodes a non-negative integer `numeric`, whose digits are in base 10,000.
 fn whole_number(raw: &[u8]) -> Option<u64> {
     let words = Vec::from_iter(raw.as_chunks().0.iter().map(|word| u16::from_be_bytes(*word)));
     let [_count, weight, 0, _scale, digits @ ..] = &words[..] else { return None };

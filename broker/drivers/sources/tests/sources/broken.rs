@@ -1,4 +1,4 @@
-//! Servers that answer garbage, late or never.
+//! Tests with servers that return garbage, respond late or hang.
 
 use broker_config::RawSource;
 use broker_sources::Driver;

@@ -1,4 +1,4 @@
-//! Tokens of a real OpenID Connect provider, and tokens that the test signs.
+//! JWT tests, with a real OpenID Connect provider and locally signed tokens.
 
 use std::sync::{Arc, Mutex};
 
@@ -111,7 +111,7 @@ async fn forged_tokens_cause_one_fetch_and_a_withdrawn_key_ends_at_the_refresh()
 async fn an_issuer_that_answers_garbage_or_never_is_unavailable() {
     for (body, expected) in [
         ("<html>", "not a discovery document"),
-        (r#"{"issuer": "them"}"#, "names the issuer"),
+        (r#"{"issuer": "them"}"#, "specifies the issuer"),
         (r#"{"issuer": "http://HOST", "jwks_uri": "http://HOST"}"#, "found 0 public signing keys"),
     ] {
         let web = Web::start(move |request| (200, body.replace("HOST", &request.headers["host"])));
@@ -123,7 +123,7 @@ async fn an_issuer_that_answers_garbage_or_never_is_unavailable() {
     let jwks_url = Some(format!("http://{}", silent.local_addr().unwrap()));
     let jwt = Some(JwtSource { jwks_url, ..ours() });
     let driver = build(RawSource { jwt, timeout_milliseconds: Some(20), ..RawSource::default() });
-    assert_like(&login(&driver, "", &signed(&key())).await, "Unavailable…in time");
+    assert_like(&login(&driver, "", &signed(&key())).await, "Unavailable…timed out loading");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! OpenLDAP, also with the attributes of Active Directory.
+//! LDAP tests against OpenLDAP, including Active Directory attributes.
 
 use broker_config::{GroupNames, LdapFlavor, LdapSource, RawSource, TlsMode};
 use broker_sources::Driver;

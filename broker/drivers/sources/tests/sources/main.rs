@@ -1,4 +1,4 @@
-//! Each source against its real server, and against servers that misbehave.
+//! Tests of each identity provider against real and misbehaving servers.
 
 #![cfg(all(feature = "postgresql", feature = "mysql", feature = "redis", feature = "ldap"))]
 #![cfg(test)]

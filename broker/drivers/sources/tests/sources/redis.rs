@@ -1,4 +1,4 @@
-//! Redis, and the TLS settings that the sources share.
+//! Tests of the Redis provider and the TLS settings common to all providers.
 
 use broker_config::{RedisLayout, RedisSource, RemoteTls, TlsMode};
 use test_servers::{Redis, RedisCluster, RedisSentinels, hash};

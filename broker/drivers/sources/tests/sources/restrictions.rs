@@ -1,4 +1,4 @@
-//! Every provider enforces a restriction, or refuses the login with the reason.
+//! Tests that every provider enforces a restriction, or refuses the login with a reason.
 
 use broker_config::{HttpResponse, HttpSource, JwtSource};
 use broker_logins::Answer;

@@ -1,4 +1,4 @@
-//! A web service, and the password file of mosquitto-go-auth.
+//! Tests of the HTTP and password file providers.
 
 use std::sync::mpsc::sync_channel;
 

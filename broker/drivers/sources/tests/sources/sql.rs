@@ -1,4 +1,4 @@
-//! PostgreSQL and MariaDB. A server takes seconds to start, so one test runs several steps on it.
+//! PostgreSQL and MariaDB provider tests. Servers start slowly, so each test has several steps.
 
 use broker_config::{JwtSource, RawSource, Secret, SqlSource, TlsMode, TokenFrom};
 use serde_json::json;

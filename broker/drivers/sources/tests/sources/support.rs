@@ -1,4 +1,4 @@
-//! Questions, and short descriptions of their answers.
+//! Test helpers that build requests and summarise responses.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! Messages on their way through a rule: their rendered rows, and what became of them. Pure.
+//! A rule's batch of messages, with their rendered rows and delivery results. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::integrations::letter::Cause;
 pub(super) struct Origin {
     /// The index of the message.
     pub(super) message: usize,
-    /// The message's place in the queue.
+    /// The message's sequence number in the queue.
     pub(super) number: u64,
     pub(super) id: u64,
     pub(super) row: u32,
@@ -36,12 +36,12 @@ pub(super) struct Outputs {
     pub(super) publications: Vec<(Origin, Publication)>,
 }
 
-/// The rows of one attempt or more that a target did not take.
+/// The rows that a target did not accept.
 #[derive(Default)]
 pub(super) struct Undelivered {
-    /// They are refused for good, for this reason.
+    /// Permanently rejected rows, with the reason.
     pub(super) refused: Vec<(Origin, Sensitive)>,
-    /// The rule stopped first.
+    /// Rows not sent before the rule stopped.
     pub(super) unsent: Vec<Origin>,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Batch {
     pub(super) messages: Vec<(Queued, usize)>,
     /// By action.
     pub(super) outputs: BTreeMap<usize, Outputs>,
-    /// The size of the messages, each as large as its rendered rows if they are larger.
+    /// The total size, counting the larger of each message and its rendered rows.
     pub(super) bytes: usize,
     /// By message and action. A failure of the SQL has no action.
     failures: BTreeMap<(usize, Option<usize>), Failure>,
@@ -101,7 +101,7 @@ impl Batch {
         self.failures().map(|(message, ..)| self.messages[message].0.message.bytes()).sum()
     }
 
-    /// The queue's numbers of the finished messages, and their counts.
+    /// The sequence numbers of the finished messages, and their counters.
     pub(super) fn finished(&self) -> (Vec<u64>, IntegrationCounts) {
         let failed: Vec<_> = self.failures().map(|(message, ..)| message).collect();
         let mut counts = IntegrationCounts { failed: failed.len() as u64, ..Default::default() };

@@ -1,16 +1,16 @@
-//! Finds out how many rows a target takes at once. Pure.
+//! Adapts the batch size to what a target accepts. Pure.
 //!
-//! No list of error codes tells whether a smaller batch would pass: a proxy may just close the
-//! connection. So every failure of a target that is reachable leads to smaller batches.
+//! Error codes do not show whether a smaller batch would succeed: a proxy may just close the
+//! connection. So any failure of a reachable target reduces the batch size.
 
-/// After a larger batch has failed, so many must pass before the next try.
+/// Successful batches required before a failed larger size is tried again.
 const PASSES_BEFORE_RETRY: u8 = 32;
 
 /// The limit of one action.
 #[derive(Default)]
 pub(super) struct BatchLimit {
     rows_max: Option<usize>,
-    /// The last limit that passed, while a higher one is tried.
+    /// The last successful limit, while a higher one is being tried.
     proven: Option<usize>,
     passes_needed: u8,
     has_failed: bool,
@@ -22,7 +22,7 @@ impl BatchLimit {
         self.rows_max.map_or(rows, |max| max.min(rows))
     }
 
-    /// The target has processed a batch of this size.
+    /// Records a successful batch of this size.
     pub(super) fn passed(&mut self, rows: usize) {
         self.has_failed = false;
         if self.rows_max.is_some_and(|max| rows >= max) {
@@ -33,7 +33,7 @@ impl BatchLimit {
         }
     }
 
-    /// A whole batch has failed, although the target is reachable.
+    /// Records that a whole batch failed although the target is reachable.
     pub(super) fn failed(&mut self, rows: usize) {
         // The first retry is the same request, so that the target can recognise a duplicate.
         if !std::mem::replace(&mut self.has_failed, true) || self.cap(rows) < rows {

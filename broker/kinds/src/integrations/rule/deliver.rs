@@ -1,4 +1,4 @@
-//! Hands a batch to a rule's targets until each row is taken or refused for good.
+//! Delivers a batch to a rule's targets, retrying until each row is accepted or rejected.
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
@@ -20,34 +20,34 @@ use super::batch_limit::BatchLimit;
 use super::line::{Evidence, Line, Progress, Turn};
 use crate::integrations::thread::BACKOFF;
 
-/// How long an unordered rule searches for a witness between two pauses.
+/// How long an unordered rule probes with later rows between two backoffs.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
-/// An ordered rule searches for this part of a pause. A target that recovers during a search takes one
-/// row ahead of its turn.
+/// An ordered rule probes for this fraction of a backoff. If the target recovers during a probe,
+/// one row arrives out of order.
 const ORDERED_SEARCH_DIVISOR: u32 = 20;
 
-/// The rules of a broker write dead letters of this size in turns. Each letter is copied several times
-/// on its way into the log, and many rules may fail on one message.
+/// Only one rule at a time writes dead letters this large. Each is copied several times before it
+/// reaches the Raft log, and many rules may fail on the same message.
 const LARGE_LETTERS_BYTES: usize = 256 << 10;
-/// A rule waits this long for its turn, so letters that the cluster doesn't take hold no other rule up.
+/// Maximum wait for that permit, so that one stuck write does not block other rules.
 const LETTERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// What the batches of one action share.
+/// The state shared by all batches of one action.
 #[derive(Default)]
 pub(super) struct Target {
     evidence: RefCell<Evidence>,
-    /// Held while a row is tried ahead of its turn, so that its batch doesn't send it too.
+    /// Held while a row is sent as a probe, so that its batch does not send it too.
     scouting: Mutex<()>,
-    /// No witness is sought before this time.
+    /// The earliest time of the next probe.
     next_search: Cell<Option<Instant>>,
     batch_limit: RefCell<BatchLimit>,
 }
 
-/// One action's way to its target.
+/// The delivery context of one action.
 struct Way<'a, T, S> {
     name: &'a dyn Display,
     target: &'a Target,
-    /// Gives one outcome for each row.
+    /// Sends rows, and returns one outcome for each.
     send: S,
     /// Finds the action's first row among those of a message.
     first_row: &'a dyn Fn(Batch) -> Option<(Origin, T)>,
@@ -79,7 +79,7 @@ impl Running<'_> {
                     rows.iter().map(|(at, request)| (at.id, at.row, Arc::clone(request)));
                 let started = Instant::now();
                 let outcomes = sink.write(&name[..12], requests.collect(), spec.ordered).await;
-                // A message that stands alone may be what the server chokes on, if the server is there.
+                // If the server is reachable, a message that fails on its own may be poison.
                 if let ([(_, request)], [Outcome::Retry(fault)]) = (rows, &outcomes[..])
                     && started.elapsed() >= self.limits.timeout
                     && request.runs_code()
@@ -108,7 +108,7 @@ impl Running<'_> {
         let full = |publication: &Publication| {
             Outcome::Refused(Sensitive::from(match publication.feed {
                 Some(_) => "its queue is full",
-                None => "the retained messages or the subscribers' queues are full",
+                None => "the retained message store or the subscribers' queues are full",
             }))
         };
         self.publish_all(action, outputs.publications, full).await
@@ -140,13 +140,13 @@ impl Running<'_> {
         for (origin, reason) in kept.refused {
             health.error(
                 reason.redacted(),
-                "a dead letter can't be kept, so its message stays queued",
+                "cannot store a dead letter, so its message stays queued",
             );
             batch.leave_queued([origin]);
         }
     }
 
-    /// The cluster's answers leave no doubt, so no row is tried ahead of its turn.
+    /// Publishes rows to the cluster. Its results are definite, so no probing is needed.
     async fn publish_all(
         &self,
         name: &dyn Display,
@@ -181,7 +181,7 @@ impl Running<'_> {
         outcomes.collect()
     }
 
-    /// Sends the rows in order, and repeats those that may succeed later, until the rule stops.
+    /// Sends the rows in order, and retries transient failures until the rule stops.
     async fn retry<T>(
         &self,
         way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
@@ -220,7 +220,7 @@ impl Running<'_> {
                     if wants_witness && self.search(way, &mut line, pause).await {
                         continue;
                     }
-                    format!("{}; messages wait until one passes", doubt.reason)
+                    format!("{}; messages stay queued until one is accepted", doubt.reason)
                 }
                 (None, None) => {
                     problem.clear();
@@ -249,8 +249,8 @@ impl Running<'_> {
         line.settle(turn, outcomes, &mut way.target.evidence.borrow_mut())
     }
 
-    /// Tries the rows behind the suspects in order, first of this batch and then of the queue. Gives
-    /// whether one has passed. `pause` is the one that follows otherwise.
+    /// Probes the target with the rows after the suspects, from this batch and then the queue.
+    /// Returns whether one succeeded. `pause` is the backoff that follows otherwise.
     async fn search<T>(
         &self,
         way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
@@ -273,7 +273,7 @@ impl Running<'_> {
             };
             let spent = started.elapsed();
             if is_ordered && end != Some(true) && spent >= self.limits.timeout {
-                // One attempt without an answer takes far more than the share of a search.
+                // A single timeout far exceeds the probing time budget.
                 next_search.set(Some(started + spent * ORDERED_SEARCH_DIVISOR));
             }
             if end.is_some() || spent >= time {
@@ -282,7 +282,7 @@ impl Running<'_> {
         }
     }
 
-    /// Tries the next message that is in no batch yet. See [`Evidence::scouted`].
+    /// Probes with the next message that is not yet in a batch. See [`Evidence::scouted`].
     async fn scout<T>(
         &self,
         way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,

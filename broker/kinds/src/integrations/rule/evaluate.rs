@@ -25,7 +25,7 @@ const HOPS_MAX: u8 = 8;
 /// The memory of a rendered row beside its content.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
-/// What a rule knows of a message beside the message itself.
+/// The context in which a rule evaluates a message.
 pub(super) struct Occasion<'a> {
     /// The name of the broker that received it.
     pub(super) node: &'a str,
@@ -68,7 +68,7 @@ impl Evaluator {
         batch.messages.push((queued, rows));
     }
 
-    /// Whether the SQL is meant for the message. Dead letters have a note, and pass on any topic.
+    /// Whether the SQL applies to the message. Dead letters have a note, and match any topic.
     pub(super) fn reads(&self, queued: &Queued) -> bool {
         queued.stamp.note.is_some() || self.rule.query.reads(queued.message.topic())
     }
@@ -80,7 +80,9 @@ impl Evaluator {
             return Ok(Vec::new());
         }
         if !self.reads(queued) {
-            return Err("FROM no longer has this topic: a replay runs the present SQL on it".into());
+            return Err(
+                "FROM no longer matches this topic: replay it to run the current SQL".into()
+            );
         }
         let schemas = schemas.map(|schemas| schemas as _);
         let context = Context { rule: &self.letters.key.name, now_ns, seed: self.seed, schemas };
@@ -118,7 +120,7 @@ impl Evaluator {
         Ok(())
     }
 
-    /// Appends the row to `outputs`, and gives its size.
+    /// Appends the row to `outputs`, and returns its size.
     fn render_row(
         &self,
         action: &Action,
@@ -140,7 +142,7 @@ impl Evaluator {
                 (template, Some(Key::new(IntegrationKind::Bridge, name).feed()))
             }
         };
-        // A replay has a note, and starts its count again.
+        // A replayed message has a note, and restarts its hop count.
         let publish = queued.message.publish().filter(|_| cause.note.is_none());
         let carried = publish.as_ref().map_or(0, broker_bridge::carried_hops);
         let hops = cause.hops.max(carried);
@@ -161,7 +163,7 @@ impl Evaluator {
     }
 }
 
-/// Shows `run` a message as the SQL sees it. `node` names its broker. `None` if the message is damaged.
+/// Calls `run` with the SQL view of a message from broker `node`. `None` if it is corrupt.
 pub fn with_sql_message<T>(
     stamp: &Stamp,
     message: &Message,

@@ -1,7 +1,8 @@
-//! Fills the queue of a rule from its stream.
+//! Fills a rule's queue from its source stream.
 //!
-//! Such a feed has no filters, so the past and the present come one way. Its first member proposes each
-//! window together with the move of the feed's place, and only the first proposal for a place counts.
+//! Such a feed has no filters, so historical and live messages take the same path. Its first member
+//! proposes each batch (window) together with the new stream position. Only the first proposal for
+//! a position takes effect.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,18 +24,18 @@ use crate::integrations::thread::{BACKOFF, Context};
 
 /// The queue is filled up to this size, which keeps a rule's batches busy.
 const QUEUE_BYTES: u64 = 4 << 20;
-/// A window is at most so long, unless it has one message.
+/// Maximum window size, unless it contains a single message.
 const WINDOW_BYTES: u64 = 256 << 10;
-/// What a stamp takes beside the names of the publisher, about.
+/// The approximate size of a stamp, excluding the publisher's names.
 const STAMP_BYTES: usize = 64;
-/// Pages that one window looks at. Those at a stream's end are short.
+/// Maximum pages read per window. Pages at the end of a stream are short.
 const WINDOW_PAGES: usize = 16;
-/// The pauses while the queue has no room.
+/// The backoff while the queue is full.
 const ROOM_POLL: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(200));
-/// The pause at the stream's end, so that live messages share their entries of the log.
+/// The delay at the end of the stream, which batches live messages into fewer Raft entries.
 const LINGER: Duration = Duration::from_millis(20);
 
-/// The way from a stream into one rule's queue.
+/// Copies messages from a stream to one rule's queue.
 pub(super) struct Filler<'a> {
     context: &'a Context,
     spec: &'a RuleSpec,
@@ -44,7 +45,7 @@ pub(super) struct Filler<'a> {
     streams: Streams,
 }
 
-/// What a window may hold.
+/// The capacity available for a window.
 #[derive(Clone, Copy)]
 struct Room {
     messages: u64,
@@ -59,7 +60,7 @@ impl<'a> Filler<'a> {
         Some(Self { context, spec, source, feed, state, streams })
     }
 
-    /// The feed's place. It is set anew if it comes from an earlier start.
+    /// The feed's stream position, which is reset if the configured start has changed.
     pub(super) async fn place(&self) -> Result<FeedPlace, String> {
         let RuleStream { name: stream, start } = self.source;
         let stored = || self.state.feeds().place(&self.feed);
@@ -77,7 +78,7 @@ impl<'a> Filler<'a> {
                 .await
                 .map_err(in_words)?;
         }
-        stored().filter(is_own).ok_or_else(|| "the rule's start is being changed".to_owned())
+        stored().filter(is_own).ok_or_else(|| "the rule's start position is changing".to_owned())
     }
 
     /// The serial of this broker's records, if they still have this start.
@@ -87,7 +88,7 @@ impl<'a> Filler<'a> {
         (newest.stream == self.spec.stream).then(|| policy.serial())
     }
 
-    /// Queues what `query` reads, until it is dropped.
+    /// Queues the messages that match `query`, until the future is dropped.
     pub(super) async fn run(&self, query: &Query) -> Infallible {
         let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
         loop {
@@ -127,13 +128,13 @@ impl<'a> Filler<'a> {
             messages.push((stamp, item.form()));
         }
         let is_at_end = self.streams.store().bounds(name).is_none_or(|it| it.end <= end);
-        // What was too old before the first read was never promised.
+        // Messages that expired before the first read do not count as missed.
         let missed = if from.next == next { kept - first } else { 0 };
         let to = FeedPlace { next: Some((incarnation, end)), ..from.clone() };
         let filled = self.commit(FeedFill { from: Some(from), to, missed, messages }).await;
         filled.map_err(|error| match error {
             FeedError::TooLarge => {
-                "the stream's next message is too long for the log: start after it".to_owned()
+                "the stream's next message is too large for the Raft log: start after it".to_owned()
             }
             other => other.to_string(),
         })?;
@@ -156,8 +157,8 @@ impl<'a> Filler<'a> {
         }
     }
 
-    /// Waits for a page, and adds those behind it that are at hand. Gives them with their first offset,
-    /// which retention may have moved. `None` if the stream is gone.
+    /// Waits for a page, and adds the following pages already loaded. Also returns the first
+    /// offset, which retention may have advanced. `None` if the stream was deleted.
     async fn pages(&self, incarnation: u64, mut offset: u64) -> Option<(u64, Vec<Page>)> {
         let name = &self.source.name;
         let page = loop {
@@ -176,7 +177,7 @@ impl<'a> Filler<'a> {
         pages.iter().all(|page| page.incarnation() == incarnation).then_some((offset, pages))
     }
 
-    /// Another broker may have come first. The feed's place tells.
+    /// Commits a window. Another broker may win the race, which the feed's position shows.
     async fn commit(&self, fill: FeedFill<'_>) -> Result<(), FeedError> {
         let fill = FeedOperation::Fill { feed: &self.feed, fill: Box::new(fill) };
         match self.streams.propose(&Operation::Feed(fill)).await? {

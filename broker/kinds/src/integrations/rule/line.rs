@@ -1,7 +1,7 @@
-//! The rows of one batch that wait for one target, and whom a failure is blamed on. Pure.
+//! The retry queue of one batch for one target, with poison-message detection. Pure.
 //!
-//! A row that the target turns down without a clear reason is a *suspect*. It is repeated before the
-//! rows behind it. Those are tried one by one, until one passes and so becomes a *witness*.
+//! A row that fails without a definite reason is a *suspect*, and is retried first. Later rows are
+//! then sent one at a time as probes. One that succeeds is a *witness* that the target works.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,29 +11,28 @@ use broker_sinks::{Doubt, Outcome};
 
 use super::batch::{Origin, Undelivered};
 
-/// The failures that prove a fault if the answer is always the same.
+/// The failures that identify a poison row when the error is deterministic.
 const FIRM_TRIES: u8 = 2;
-/// The same if a target may give that answer by chance.
+/// The failures required when the error may be intermittent.
 const CHANCE_TRIES: u8 = 5;
-/// The same after a time-out. The target may still be at work on the row, and refuse it for that.
+/// The failures required after a timeout, as the target may reject a row still in progress.
 const UNANSWERED_TRIES: u8 = 10;
 
-/// What all batches of one action know of its target.
+/// The delivery history of a target, shared by all batches of one action.
 #[derive(Default)]
 pub(super) struct Evidence {
-    /// How many rows it has taken.
+    /// The number of rows accepted.
     passes: u64,
-    /// The messages up to this number were tried ahead of their turn since a row last passed in its turn.
+    /// The highest message number used as a probe since the last in-order success.
     pub(super) scouted_until: u64,
-    /// The messages up to this number had failed before a row passed ahead of its turn.
+    /// Messages up to this number had failed before a probe succeeded.
     witnessed_until: u64,
-    /// The rows that passed ahead of their turn, by their message's number and their index.
+    /// The rows delivered as probes, by message number and row index.
     passed: BTreeSet<(u64, u32)>,
 }
 
 impl Evidence {
-    /// Notes the outcome of a row that was tried ahead of its turn. `None`: the search goes on.
-    /// Otherwise it says whether a witness is found.
+    /// Records a probe's outcome. Returns whether it is a witness, or `None` to keep probing.
     pub(super) fn scouted(&mut self, row: Origin, outcome: &Outcome) -> Option<bool> {
         if matches!(outcome, Outcome::Retry(_)) {
             return Some(false);
@@ -45,7 +44,7 @@ impl Evidence {
         })
     }
 
-    /// Whether the row has passed ahead of its turn.
+    /// Whether the row was already delivered as a probe.
     pub(super) fn has_passed(&self, row: Origin) -> bool {
         self.passed.contains(&(row.number, row.row))
     }
@@ -61,19 +60,19 @@ impl Evidence {
 pub(super) enum Turn {
     /// The oldest suspect.
     Suspect,
-    /// So many of the others, oldest first.
+    /// This many non-suspect rows, oldest first.
     Others(usize),
 }
 
-/// What an attempt has come to.
+/// The result of a delivery attempt.
 #[derive(Default)]
 pub(super) struct Progress {
     /// Whether a row was delivered or refused.
     pub(super) has_settled: bool,
     pub(super) has_passed: bool,
-    /// Why the target takes nothing at present.
+    /// Why the target is currently unavailable.
     pub(super) fault: Option<String>,
-    /// The first doubt that remains.
+    /// The first unresolved ambiguous failure.
     pub(super) doubt: Option<Doubt>,
 }
 
@@ -81,12 +80,12 @@ pub(super) struct Line<T> {
     suspects: VecDeque<((Origin, T), Suspicion)>,
     others: VecDeque<(Origin, T)>,
     refused: Vec<(Origin, Sensitive)>,
-    /// Whether an attempt has run out of time.
+    /// Whether an attempt timed out.
     pub(super) was_unanswered: bool,
 }
 
 impl<T> Line<T> {
-    /// Leaves out the rows that have passed ahead of their turn.
+    /// Skips the rows already delivered as probes.
     pub(super) fn new(mut rows: Vec<(Origin, T)>, evidence: &mut Evidence) -> Self {
         if !evidence.passed.is_empty() {
             let last = rows.last().map_or(0, |(origin, _)| origin.number);
@@ -97,7 +96,7 @@ impl<T> Line<T> {
         Self { suspects, others: rows.into(), refused, was_unanswered: false }
     }
 
-    /// The rows that are next in order, at most so many; `None` at the end.
+    /// Selects up to `count_max` rows for the next attempt; `None` when done.
     pub(super) fn turn(&self, count_max: usize) -> Option<Turn> {
         let others = self.has_others().then(|| Turn::Others(self.others.len().min(count_max)));
         self.suspects.front().map(|_| Turn::Suspect).or(others)
@@ -130,7 +129,7 @@ impl<T> Line<T> {
         }
     }
 
-    /// Takes in one outcome for each row of the turn.
+    /// Applies one outcome for each row of the attempt.
     pub(super) fn settle(
         &mut self,
         turn: Turn,
@@ -162,7 +161,7 @@ impl<T> Line<T> {
         progress
     }
 
-    /// `None`: the row stays. Otherwise it is done, with the reason if it is refused.
+    /// `None`: retry the row. Otherwise it is finished, with the reason if it was rejected.
     fn verdict(
         &mut self,
         row: Origin,
@@ -195,7 +194,7 @@ impl<T> Line<T> {
             return None;
         }
         if !doubt.is_firm {
-            // The witness may have passed by chance too, so it testifies against one row only.
+            // The witness may have succeeded by chance, so it counts against only one suspect.
             self.suspects.iter_mut().for_each(|(_, other)| *other = Suspicion::default());
         }
         progress.has_settled = true;

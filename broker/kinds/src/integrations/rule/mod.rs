@@ -1,4 +1,4 @@
-//! The thread of a rule: it reads its feed, evaluates, delivers in batches, and acknowledges.
+//! A rule's thread: reads its queue, evaluates the SQL, delivers batches and acknowledges.
 
 mod batch;
 mod batch_limit;
@@ -42,7 +42,7 @@ use trail::{DEATHS_MAX, Trail};
 pub use evaluate::with_sql_message;
 pub(crate) use readings::Readings;
 
-/// The batches that an unordered rule has under way.
+/// Maximum concurrent batches of an unordered rule.
 const BATCHES_MAX: usize = 4;
 /// How often a rule that waits for its successor checks whether the edit was undone.
 const SUCCESSOR_POLL: Duration = Duration::from_millis(100);
@@ -122,7 +122,7 @@ impl Limits {
     }
 }
 
-/// The next batch, while it grows.
+/// The batch being assembled.
 #[derive(Default)]
 struct Intake {
     batch: Batch,
@@ -144,7 +144,7 @@ struct Running<'a> {
     trail: Trail,
     /// The names of the brokers that messages came from.
     nodes: RefCell<BTreeMap<NodeId, String>>,
-    /// The highest number of a message in a batch that has left.
+    /// The highest message number in any dispatched batch.
     dispatched_until: Cell<u64>,
 }
 
@@ -161,14 +161,14 @@ impl Running<'_> {
                 Some(()) = under_way.next() => {}
                 batch = self.fill(&mut intake, has_room) => under_way.push(self.deliver(batch?)),
             }
-            // A long queue whose messages give no rows would never let the timers run.
+            // Yield, or a long run of messages that produce no rows would starve the timers.
             tokio::task::coop::consume_budget().await;
         }
         under_way.count().await;
         Ok(())
     }
 
-    /// Gives the batch when it is full or due, but only if it `may_leave`. Cancel-safe.
+    /// Returns the batch when it is full or due, but only if `may_leave` is set. Cancel-safe.
     async fn fill(&self, intake: &mut Intake, may_leave: bool) -> Result<Batch, FeedError> {
         let Limits { messages_max, bytes_max, linger, .. } = self.limits;
         let Intake { batch, due, unread } = intake;
@@ -194,7 +194,7 @@ impl Running<'_> {
                 None => Ok(read.await),
             };
             let Ok(read) = read else { break };
-            // These messages may be of a newer version.
+            // These messages may need a newer schema version.
             (*unread, schemas) = (read?.into(), None);
         }
         self.trail.rest();
@@ -207,7 +207,7 @@ impl Running<'_> {
         Ok(std::mem::take(batch))
     }
 
-    /// Adds a message to a batch. The caller lets the trail rest before it waits.
+    /// Adds a message to a batch. The caller must clear the crash marker before it waits.
     fn evaluate(&self, batch: &mut Batch, queued: Queued, schemas: Option<&Schemas>) {
         let (site, mut nodes) = (&self.context.site, self.nodes.borrow_mut());
         let node = nodes.entry(queued.stamp.node).or_insert_with_key(|node| site.name_of(*node));
@@ -218,8 +218,8 @@ impl Running<'_> {
             Ok(site.readings.of(queued.number, queued.message.bytes(), readers))
         } else {
             Err(format!(
-                "the broker died {DEATHS_MAX} times while the rule evaluated this message: give the \
-                 broker more memory, or simplify the rule"
+                "the broker crashed {DEATHS_MAX} times while the rule evaluated this message: give \
+                 the broker more memory, or simplify the rule"
             ))
         };
         self.evaluator.add(batch, queued, Occasion { node, now_ns, reading, schemas });
@@ -235,7 +235,7 @@ impl Running<'_> {
         filters.any(|filter| mqtt_protocol::topic::matches(filter, queued.message.topic()))
     }
 
-    /// Checks the sinks and statements, so that the status names a fault before a message meets it.
+    /// Checks the sinks and statements, so that the status reports faults before messages fail.
     async fn probe(&self) -> Infallible {
         let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
         loop {

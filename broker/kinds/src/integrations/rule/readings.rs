@@ -1,4 +1,4 @@
-//! Lets the rules of a broker share one parsing of a message.
+//! Caches parsed messages, so that all rules of a broker parse each message only once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -7,12 +7,12 @@ use broker_process::sync::lock;
 use broker_sql::{MESSAGE_BYTES_MAX, Reading};
 use tokio::sync::Semaphore;
 
-/// What waits for slower rules, and for those that run on other brokers. The oldest message leaves.
+/// The cache limit. Entries await slower rules, or rules on other brokers; the oldest is evicted.
 const KEPT_BYTES_MAX: usize = MESSAGE_BYTES_MAX / 2;
 
-/// What the rules of a broker share.
+/// The state shared by all rules of a broker.
 pub(crate) struct Readings {
-    /// The messages that one rule has begun and another has not.
+    /// Parsed messages that some rules have not evaluated yet.
     kept: Mutex<Kept>,
     /// One permit, for the rule that writes large dead letters.
     pub(super) letter_turns: Semaphore,
@@ -26,13 +26,13 @@ impl Default for Readings {
 
 #[derive(Default)]
 struct Kept {
-    /// By the message's number, with the count of rules that are still to come.
+    /// Keyed by message number, with the count of rules that still need the entry.
     waiting: BTreeMap<u64, (Arc<Reading>, usize)>,
     bytes: usize,
 }
 
 impl Readings {
-    /// The reading of a message, for one of its `readers`.
+    /// Returns the shared parse state of a message that `readers` rules evaluate.
     pub(super) fn of(&self, number: u64, payload_bytes: usize, readers: usize) -> Arc<Reading> {
         let new = || Arc::new(Reading::new(payload_bytes, readers));
         if readers < 2 {

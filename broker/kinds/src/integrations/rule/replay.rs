@@ -1,21 +1,21 @@
-//! The part of a rule that a replayed dead letter repeats. Pure.
+//! Selects the action and rows to repeat when a dead letter is replayed. Pure.
 
 use broker_core::feed::Stamp;
 use broker_pipeline::Action;
 use serde::{Deserialize, Serialize};
 
-/// The note of a replayed message that no action has had.
+/// The note of a replayed message for which no action has run.
 pub(super) const WHOLE_RULE: &str = "replay";
 
 /// The failed action and its failed rows. Its JSON is the note of the replayed message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Replay {
-    /// The action's index, among `actions` in all.
+    /// The action's index, out of `actions`.
     pub(super) action: usize,
     pub(super) actions: usize,
     /// Such as `sink telemetry`.
     pub(super) target: String,
-    /// The indices of the failed rows, ascending, among `rows` in all. Empty if all failed.
+    /// The ascending indices of the failed rows, out of `rows`. Empty if all failed.
     pub(super) failed: Vec<u32>,
     pub(super) rows: usize,
 }
@@ -25,7 +25,7 @@ impl Replay {
         serde_json::from_str(stamp.note.as_ref()?).ok()
     }
 
-    /// Finds the action in a rule that may have been edited: by its target, or else by its place.
+    /// Finds the action in a rule that may have been edited: by target, or else by index.
     pub(super) fn action_in(&self, actions: &[Action]) -> Result<usize, String> {
         let same = (0..actions.len()).filter(|at| actions[*at].to_string() == self.target);
         match same.collect::<Vec<_>>()[..] {
@@ -40,7 +40,7 @@ impl Replay {
         }
     }
 
-    /// Whether to repeat a row. All are repeated if the SQL now gives another number of them.
+    /// Whether to repeat a row. All are repeated if the SQL now returns a different row count.
     pub(super) fn repeats(&self, row: u32, rows: usize) -> bool {
         self.failed.is_empty() || rows != self.rows || self.failed.binary_search(&row).is_ok()
     }

@@ -1,4 +1,4 @@
-//! The schemas that a rule's SQL names. Its messages wait while one is missing.
+//! Resolves the schemas that a rule's SQL uses. Messages stay queued while one is missing.
 
 use broker_schema::Schemas;
 
@@ -27,9 +27,9 @@ impl Running<'_> {
         let site = &self.context.site;
         let schemas = site.schemas.settled(&site.meta).await;
         for name in names {
-            let missing = || format!("there is no schema {name:?}: create it, or name another");
+            let missing = || format!("there is no schema {name:?}: create it, or correct the name");
             if let Some(problem) = schemas.get(name).ok_or_else(missing)?.problem() {
-                return Err(format!("this broker can't compile the schema {name:?}: {problem}"));
+                return Err(format!("this broker cannot compile the schema {name:?}: {problem}"));
             }
         }
         Ok(Some(schemas))

@@ -1,8 +1,8 @@
-//! Notes in a file what a rule is evaluating, so that a message that ends the process is known at the
-//! next start. IO.
+//! A marker file that records which message a rule is evaluating, so that a message that crashes
+//! the broker is identified after the restart. IO.
 //!
-//! The file only has to outlive the process, so it is never synced. Until a death it costs two writes
-//! for each read of the queue, and from then on one more for each message.
+//! The file only has to outlive the process, so it is never synced. It costs two writes per queue
+//! read and, after a crash, one more per message.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 
 use broker_records::Digest;
 
-/// So often a broker dies at a message before that becomes a dead letter. The first death names no
-/// message, and one more might be chance.
+/// Crashes before a message becomes a dead letter. The first does not identify the message, and the
+/// second might be a coincidence.
 pub(super) const DEATHS_MAX: u64 = 3;
 
-/// A message's number, or 0 for any, and how often the broker has died there if it dies now.
+/// A message number (0 for any), and its crash count if the broker crashes now.
 type Mark = [u64; 2];
 
 /// Nothing is being evaluated.
@@ -23,9 +23,9 @@ const IDLE: Mark = [0, 0];
 
 pub(super) struct Trail {
     path: PathBuf,
-    /// `None` if it can't be opened. Rules run all the same.
+    /// `None` if the file cannot be opened. The rule still runs.
     file: Option<File>,
-    /// What the last process left.
+    /// The marker left by the previous process.
     found: Mark,
     written: Cell<Mark>,
 }
@@ -42,7 +42,7 @@ impl Trail {
         Self { path, file, found, written: Cell::new(found) }
     }
 
-    /// Call it before a message is evaluated. False if the broker has died at it too often.
+    /// Marks a message before evaluation. False if it has crashed the broker too often.
     pub(super) fn begin(&self, number: u64) -> bool {
         let [at, deaths] = self.found;
         self.write(match deaths {
@@ -53,7 +53,7 @@ impl Trail {
         at != number || deaths < DEATHS_MAX
     }
 
-    /// Call it before the thread waits.
+    /// Clears the marker. Call it before the thread waits.
     pub(super) fn rest(&self) {
         self.write(IDLE);
     }

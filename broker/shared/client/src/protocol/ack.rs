@@ -48,8 +48,8 @@ impl Ack {
         Some(Self { kind, packet_id: ack.packet_id, reason: ack.reason_code })
     }
 
-    /// Reads the four-byte form, which means success in every version. The load generator reads
-    /// millions of these a second, so they skip the general decoder.
+    /// Parses the four-byte form, which means success in every version. It bypasses the general
+    /// decoder, because the load generator reads millions per second.
     #[inline]
     pub(super) fn from_short_form(bytes: &[u8]) -> Option<Self> {
         let &[first, 2, high, low] = bytes else { return None };
@@ -58,7 +58,7 @@ impl Ack {
         Some(Self::new(kind, PacketId::new(u16::from_be_bytes([high, low]))?))
     }
 
-    /// The answer to a PUBLISH. QoS 0 has none.
+    /// The acknowledgement for a PUBLISH. QoS 0 has none.
     #[inline]
     #[must_use]
     pub const fn for_publish(qos: QoS, packet_id: Option<PacketId>) -> Option<Self> {
@@ -69,7 +69,7 @@ impl Ack {
         }
     }
 
-    /// The answer to this acknowledgement. PUBACK, PUBCOMP and a PUBREC that refuses have none.
+    /// The response to this acknowledgement. PUBACK, PUBCOMP and a failed PUBREC have none.
     #[inline]
     #[must_use]
     pub const fn reply(self) -> Option<Self> {

@@ -1,4 +1,4 @@
-//! Framing: the broker's bytes are cut into packets, which are decoded on demand.
+//! Framing: splits received bytes into packets, which are decoded on demand.
 
 use mqtt_protocol::codec::packet::ReasonCodes;
 use mqtt_protocol::codec::{DecodeLimits, Decoded, Packet, Sender, decode, packet_bytes};
@@ -60,10 +60,10 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Reads a CONNACK.
+    /// Parses a CONNACK.
     ///
     /// # Errors
-    /// The broker refused the connection, or the packet is no valid CONNACK.
+    /// The broker refused the connection, or the packet is not a valid CONNACK.
     pub fn connack(self) -> Result<Accepted, Error> {
         let packet = self.packet()?;
         let Packet::ConnAck(ack) = packet else { return Err(Error::unexpected(&packet)) };
@@ -78,10 +78,10 @@ impl<'a> Frame<'a> {
         Ok(Accepted { session_present: ack.session_present, receive_maximum })
     }
 
-    /// Reads a SUBACK: one Reason Code for each filter.
+    /// Parses a SUBACK: one Reason Code per filter.
     ///
     /// # Errors
-    /// The packet is no valid SUBACK.
+    /// The packet is not a valid SUBACK.
     pub fn suback(self) -> Result<ReasonCodes<'a>, Error> {
         match self.packet()? {
             Packet::SubAck(ack) => Ok(ack.reason_codes),

@@ -1,4 +1,4 @@
-//! The options of a connection, and their CONNECT packet.
+//! Connection options and CONNECT encoding.
 
 use mqtt_protocol::codec::packet::{Connect, ConnectProperties, Will};
 use mqtt_protocol::codec::{Sensitive, UserProperties};

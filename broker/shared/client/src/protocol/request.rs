@@ -1,4 +1,4 @@
-//! The requests of a connected client. Each is appended to the caller's buffer.
+//! Encoders that append client requests to the caller's buffer.
 
 use mqtt_protocol::codec::UserProperties;
 use mqtt_protocol::codec::packet::{

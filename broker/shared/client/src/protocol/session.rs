@@ -1,4 +1,4 @@
-//! The client's half of a session, which outlives a connection. Spec: MQTT 5.0 section 4.1.
+//! Client-side session state, which outlives a connection. Spec: MQTT 5.0 section 4.1.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -6,7 +6,7 @@ use mqtt_protocol::types::{PacketId, QoS};
 
 use crate::{Ack, AckKind, Error};
 
-/// A published message whose exchange has not ended.
+/// A published message that is not fully acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InFlight<M> {
     /// The caller's record of the message.
@@ -17,7 +17,7 @@ pub struct InFlight<M> {
 }
 
 impl<M> InFlight<M> {
-    /// The message's PUBREL, once PUBREC has come. A new connection repeats it instead of PUBLISH.
+    /// The message's PUBREL, after PUBREC. On reconnect it is resent instead of PUBLISH.
     #[must_use]
     pub fn release(&self) -> Option<Ack> {
         (self.awaits == AckKind::PubComp).then_some(Ack::new(AckKind::PubRel, self.packet_id))
@@ -27,13 +27,13 @@ impl<M> InFlight<M> {
 /// The meaning of an acknowledgement for a publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome<M> {
-    /// PUBACK or the first PUBREC: the broker has taken the message.
+    /// PUBACK or the first PUBREC: the broker accepted the message.
     Accepted(M),
-    /// PUBACK or PUBREC with an error. The message has left the outbox.
+    /// PUBACK or PUBREC with an error. The message is no longer in flight.
     Refused(M),
     /// PUBCOMP, with any Reason Code: the broker may not know a repeated PUBREL's identifier.
     Completed(M),
-    /// The acknowledgement is a repetition, or no message has its identifier.
+    /// The acknowledgement is a duplicate, or its identifier is unknown.
     Stale,
     /// The message waits for another kind of acknowledgement.
     Mismatched,
@@ -56,7 +56,7 @@ impl<M> Default for InFlightMessages<M> {
 }
 
 impl<M> InFlightMessages<M> {
-    /// An outbox that uses the identifiers 1 to `ids` in turn, and so holds at most `ids` messages.
+    /// Cycles through the identifiers 1 to `ids`, allowing at most `ids` messages in flight.
     #[must_use]
     pub const fn with_packet_ids(ids: u16) -> Self {
         Self { in_flight: VecDeque::new(), next_id: PacketId::MIN, ids }
@@ -68,13 +68,13 @@ impl<M> InFlightMessages<M> {
         self.in_flight.len()
     }
 
-    /// Whether every exchange has ended.
+    /// Whether no message is in flight.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
 
-    /// The messages, oldest first. A new connection repeats them in this order [MQTT-4.6.0-1].
+    /// The messages, oldest first. On reconnect they are resent in this order [MQTT-4.6.0-1].
     pub fn iter(&self) -> impl Iterator<Item = &InFlight<M>> {
         self.in_flight.iter()
     }
@@ -126,15 +126,15 @@ impl<M> InFlightMessages<M> {
     }
 }
 
-/// A subscriber's messages of QoS 2 that the broker has not released.
+/// Received QoS 2 messages that await PUBREL.
 #[derive(Debug, Default)]
 pub struct Inbox {
     unreleased: BTreeSet<PacketId>,
 }
 
 impl Inbox {
-    /// Records a PUBLISH. Returns false if it repeats a message of QoS 2, which must not be used
-    /// twice. The caller sends [`Ack::for_publish`] in both cases.
+    /// Records a PUBLISH. Returns false for a QoS 2 duplicate, which must not be processed again.
+    /// The caller sends [`Ack::for_publish`] in both cases.
     pub fn receive(&mut self, qos: QoS, packet_id: Option<PacketId>) -> bool {
         qos != QoS::ExactlyOnce || packet_id.is_none_or(|id| self.unreleased.insert(id))
     }
@@ -146,7 +146,7 @@ impl Inbox {
         Ack::new(AckKind::PubComp, packet_id)
     }
 
-    /// Forgets the session. Call it when CONNACK says that the broker has none.
+    /// Clears the session state. Call it when CONNACK reports no session.
     pub fn clear(&mut self) {
         self.unreleased.clear();
     }

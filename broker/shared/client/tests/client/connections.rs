@@ -1,4 +1,4 @@
-//! Both connections, with the test in the broker's place.
+//! Tests for blocking and asynchronous connections against a scripted broker.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;

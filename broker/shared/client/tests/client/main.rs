@@ -1,4 +1,4 @@
-//! The client against literal bytes, so that a fault of the shared codec can't hide.
+//! Client tests against literal bytes, which also expose bugs in the shared codec.
 
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 

@@ -1,4 +1,4 @@
-//! Requests, answers and framing.
+//! Tests for requests, responses and framing.
 
 use mqtt_client::ProtocolVersion::{self, V5, V311};
 use mqtt_client::{Accepted, Ack, Error, Frame, Input, Message, Options, QoS, Session, request};

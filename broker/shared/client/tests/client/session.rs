@@ -1,4 +1,4 @@
-//! The flows of QoS 1 and 2.
+//! Tests for the QoS 1 and 2 flows.
 
 use mqtt_client::AckKind::{PubAck, PubComp, PubRec, PubRel};
 use mqtt_client::QoS::{AtLeastOnce, ExactlyOnce};

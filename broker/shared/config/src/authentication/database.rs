@@ -1,4 +1,4 @@
-//! Sources that hold password hashes: PostgreSQL, MySQL and Redis. Pure.
+//! Settings of the database identity providers: PostgreSQL, MySQL and Redis. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,30 +10,30 @@ use crate::{RedisSentinel, RedisSink};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqlSource {
-    /// `host`, `host:port`, or the absolute path of a Unix socket (PostgreSQL: also of its folder).
+    /// `host`, `host:port`, or a Unix socket's absolute path (PostgreSQL: or its directory).
     pub address: String,
     /// The name of the database.
     pub database: String,
-    /// The broker's user at the server; required.
+    /// The database username; required.
     pub username: Option<Secret>,
-    /// That user's password.
+    /// The password for `username`.
     pub password: Option<Secret>,
-    /// Selects a user's password hash, and optionally groups, quotas and an expiry. `$1`
-    /// (MySQL: every `?`) is the user name.
+    /// Selects a user's password hash, and optionally groups, quotas and an expiry. `$1` (MySQL:
+    /// every `?`) is the username.
     pub query: String,
-    /// For mosquitto-go-auth: whether the first row of `query` counts alone.
+    /// For mosquitto-go-auth: whether only the first row of `query` is used.
     #[serde(skip_serializing_if = "is_default")]
     pub first_row: bool,
     /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
     pub superuser_query: Option<String>,
-    /// For mosquitto-go-auth: selects topic filters by user name and access (1, 2 or 4).
+    /// For mosquitto-go-auth: selects topic filters by username and access (1, 2 or 4).
     pub acl_query: Option<String>,
-    /// For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written.
+    /// For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes.
     #[serde(skip_serializing_if = "is_default")]
     pub salt_encoding: SaltEncoding,
-    /// Most connections of one broker, 1 to 256; absent: 4.
+    /// Maximum connections per broker, 1 to 256; default: 4.
     pub connections_max: Option<u16>,
-    /// TLS towards the server. A Unix socket has none.
+    /// TLS settings; not used with a Unix socket.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
@@ -42,23 +42,23 @@ pub struct SqlSource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSource {
-    /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16 with commas between them.
+    /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16, separated by commas.
     pub address: String,
-    /// Whether the addresses are those of nodes of a Redis Cluster.
+    /// Whether `address` lists Redis Cluster nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub cluster: bool,
-    /// With this, the addresses are those of Sentinels.
+    /// Enables Redis Sentinel; `address` then lists the Sentinels.
     #[serde(skip_serializing_if = "is_default")]
     pub sentinel: Option<RedisSentinel>,
-    /// The number of the database.
+    /// The database number.
     #[serde(skip_serializing_if = "is_default")]
     pub database: u16,
-    /// The broker's user at the server; absent: the default user.
+    /// The Redis username; if unset, the default user.
     pub username: Option<Secret>,
-    /// That user's password.
+    /// The password for `username`.
     pub password: Option<Secret>,
-    /// A user's key, with `{username}`; absent: `mqtt_user:{username}`, or `{username}` in the
-    /// layout of mosquitto-go-auth.
+    /// The key template for a user; default: `mqtt_user:{username}`, or `{username}` in the
+    /// mosquitto-go-auth layout.
     pub key: Option<String>,
     /// How users are stored.
     #[serde(skip_serializing_if = "is_default")]
@@ -69,18 +69,18 @@ pub struct RedisSource {
     /// For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read.
     #[serde(skip_serializing_if = "is_default")]
     pub acls: bool,
-    /// For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written.
+    /// For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes.
     #[serde(skip_serializing_if = "is_default")]
     pub salt_encoding: SaltEncoding,
-    /// Most connections of one broker, 1 to 256; absent: 4.
+    /// Maximum connections per broker, 1 to 256; default: 4.
     pub connections_max: Option<u16>,
-    /// TLS towards the server.
+    /// TLS settings for the connection.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
 
 impl RedisSource {
-    /// Its servers and its login.
+    /// Returns the connection settings and credentials.
     pub fn servers(&self) -> RedisSink {
         let Self { address, cluster, sentinel, database, username, password, tls, .. } =
             self.clone();
@@ -97,19 +97,19 @@ pub enum RedisLayout {
     /// A Redis hash with the fields `password_hash`, `groups` and so on.
     #[default]
     Hash,
-    /// A string that is the password hash.
+    /// A string that contains the password hash.
     GoAuth,
 }
 
-/// How mosquitto-go-auth wrote the salt of a `PBKDF2$` hash.
+/// The salt encoding of mosquitto-go-auth's `PBKDF2$` hashes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum SaltEncoding {
-    /// In base 64.
+    /// Base64.
     #[default]
     Base64,
-    /// As text.
+    /// UTF-8 text.
     Utf8,
 }

@@ -1,4 +1,4 @@
-//! A directory as a source. Pure.
+//! Settings of the LDAP identity provider. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,46 +11,46 @@ use crate::remote::{RemoteTls, Secret};
 pub struct LdapSource {
     /// `ldaps://host`, or `ldap://host`, which uses StartTLS unless `tls.mode` is `disable`.
     pub url: String,
-    /// The kind of directory. It chooses the defaults of other keys.
+    /// The LDAP server type, which determines other keys' defaults.
     #[serde(skip_serializing_if = "is_default")]
     pub flavor: LdapFlavor,
-    /// The account that searches; absent: searches are anonymous.
+    /// The bind DN for searches; if unset, searches are anonymous.
     pub bind_dn: Option<Secret>,
-    /// That account's password.
+    /// The password for `bind_dn`.
     pub bind_password: Option<Secret>,
-    /// The subtree with the users.
+    /// The base DN for user searches.
     pub base_dn: String,
-    /// Finds a user by `{username}`; absent: by `uid`, or in Active Directory by
+    /// The user search filter, with `{username}`. The default matches `uid`, or in Active Directory
     /// `sAMAccountName` or `userPrincipalName`.
     pub user_filter: Option<String>,
-    /// The attribute with the user's name; absent: `uid` or `sAMAccountName`; empty: the name
-    /// stays as the client wrote it.
+    /// The username attribute; default: `uid` or `sAMAccountName`. If empty, the client's username
+    /// is used unchanged.
     pub username_attribute: Option<String>,
-    /// The NetBIOS domain that `DOMAIN\user` must name in Active Directory; absent: any.
+    /// Active Directory: the NetBIOS domain required in `DOMAIN\user`; default: any.
     pub domain: Option<String>,
-    /// Only groups in this subtree count; absent: all groups of the domain.
+    /// Restricts groups to this subtree; default: the whole domain.
     pub group_base_dn: Option<String>,
-    /// Finds a user's groups by `{dn}` or `{username}`; absent: `memberOf` lists them.
+    /// The group search filter, with `{dn}` or `{username}`; if unset, `memberOf` is used.
     pub group_filter: Option<String>,
-    /// Whether the groups of groups count; absent: only in Active Directory.
+    /// Whether nested groups are resolved; default: only in Active Directory.
     pub nested_groups: Option<bool>,
-    /// How groups are named.
+    /// How LDAP groups map to group names.
     #[serde(skip_serializing_if = "is_default")]
     pub group_names: GroupNames,
-    /// For mosquitto-go-auth: a user that this filter finds by `{username}` may use every topic.
+    /// For mosquitto-go-auth: a filter with `{username}`. Matching users may use every topic.
     pub superuser_filter: Option<String>,
-    /// For mosquitto-go-auth: the attribute with topic filters, in the entries of `group_filter`.
+    /// For mosquitto-go-auth: the topic filter attribute of `group_filter` entries.
     pub acl_topic_attribute: Option<String>,
-    /// For mosquitto-go-auth: the attribute with their access, a sum of 1, 2 and 4.
+    /// For mosquitto-go-auth: the access mask attribute, a sum of 1, 2 and 4.
     pub acl_access_attribute: Option<String>,
-    /// Most connections of one broker for searches, and as many for binds, 1 to 256; absent: 4.
+    /// Maximum connections per broker, for searches and binds each, 1 to 256; default: 4.
     pub connections_max: Option<u16>,
-    /// TLS towards the directory.
+    /// TLS settings for the connection.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
 
-/// The kinds of directories.
+/// The LDAP server type.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -63,17 +63,17 @@ pub enum LdapFlavor {
     ActiveDirectory,
 }
 
-/// How a directory's group is named in the cluster.
+/// How LDAP groups map to group names.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum GroupNames {
-    /// By the first value of its distinguished name: `pumps`.
+    /// The first value of the distinguished name: `pumps`.
     #[default]
     CommonName,
-    /// By its distinguished name: `cn=pumps,ou=groups,dc=example,dc=org`.
+    /// The full distinguished name: `cn=pumps,ou=groups,dc=example,dc=org`.
     Dn,
-    /// Not at all: the directory's groups give no rights.
+    /// LDAP groups are ignored and grant no permissions.
     None,
 }

@@ -1,4 +1,4 @@
-//! `[[authentication]]`: the sources of identity, in the order in which they are asked. Pure.
+//! `[[authentication]]`: the external identity providers, in query order. Pure.
 
 mod database;
 mod ldap;
@@ -22,31 +22,31 @@ pub use web::{HttpRequest, HttpResponse, HttpSource, JwtSource, TokenFrom};
 use crate::listener::CertificateUsername;
 use crate::raw::is_default;
 
-/// One `[[authentication]]` as it is written. It has exactly one of the tables.
+/// An `[[authentication]]` entry. Exactly one provider table must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RawSource {
-    /// A DNS label, unique among the sources.
+    /// The provider's unique name, a DNS label.
     pub name: String,
-    /// How long an answer is kept, 0 to 86,400; absent: 60.
+    /// How long a response is cached, 0 to 86,400; default: 60.
     pub cache_seconds: Option<u32>,
-    /// How long a refusal is kept, 0 to 86,400; absent: 10, or `cache_seconds` if that is less.
+    /// How long a rejection is cached, 0 to 86,400; default: 10, or `cache_seconds` if lower.
     pub refusal_cache_seconds: Option<u32>,
-    /// How long connected users stay while the source is down, 0 to 604,800; absent: 3,600.
+    /// How long clients stay connected during a provider outage, 0 to 604,800; default: 3,600.
     pub grace_seconds: Option<u32>,
-    /// Most answers that are kept; absent: 100,000.
+    /// Maximum cached responses; default: 100,000.
     pub cache_entries_max: Option<u32>,
-    /// How long the source may take to answer, 1 to 60,000; absent: 5,000.
+    /// The request timeout, 1 to 60,000; default: 5,000.
     pub timeout_milliseconds: Option<u32>,
-    /// Most questions under way, 1 to 4,096; absent: 32.
+    /// Maximum concurrent requests, 1 to 4,096; default: 32.
     pub requests_max: Option<u32>,
-    /// Groups that every user of this source has.
+    /// Groups assigned to every user of this provider.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// The listeners that ask this source; empty: all.
+    /// The listeners that use this provider; empty: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<String>,
-    /// Whether the next source is asked after a refusal or a failure, as mosquitto-go-auth does.
+    /// Whether to try the next provider after a rejection or error, like mosquitto-go-auth.
     #[serde(skip_serializing_if = "is_default")]
     pub continue_on_refusal: bool,
     /// JSON Web Tokens.
@@ -61,40 +61,40 @@ pub struct RawSource {
     pub redis: Option<RedisSource>,
     /// An LDAP directory.
     pub ldap: Option<LdapSource>,
-    /// Client certificates of an outside CA.
+    /// Client certificates issued by an external CA.
     pub certificates: Option<CertificateSource>,
-    /// A password file of mosquitto-go-auth.
+    /// A mosquitto-go-auth password file.
     pub file: Option<FileSource>,
 }
 
-/// A checked source of identity.
+/// The validated settings of an identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// A DNS label, unique among the sources.
+    /// The provider's unique name, a DNS label.
     pub name: String,
-    /// How long an answer is kept; zero: not at all.
+    /// How long a response is cached; zero disables caching.
     pub cache: Duration,
-    /// How long a refusal is kept; zero: not at all.
+    /// How long a rejection is cached; zero disables caching.
     pub refusal_cache: Duration,
-    /// How long connected users stay while the source is down.
+    /// How long clients stay connected during a provider outage.
     pub grace: Duration,
-    /// Most answers that are kept.
+    /// Maximum cached responses.
     pub cache_entries_max: u32,
-    /// How long the source may take to answer.
+    /// The request timeout.
     pub timeout: Duration,
-    /// Most questions under way.
+    /// Maximum concurrent requests.
     pub requests_max: u32,
-    /// Groups that every user of this source has.
+    /// Groups assigned to every user of this provider.
     pub groups: Vec<String>,
-    /// The listeners that ask this source; empty: all.
+    /// The listeners that use this provider; empty: all.
     pub listeners: Vec<String>,
-    /// Whether the next source is asked after a refusal or a failure.
+    /// Whether to try the next provider after a rejection or error.
     pub continue_on_refusal: bool,
-    /// The server and how to ask it.
+    /// The provider type and its settings.
     pub kind: SourceKind,
 }
 
-/// The kinds of sources.
+/// An identity provider's type, with its settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SourceKind {
     /// JSON Web Tokens.
@@ -109,14 +109,14 @@ pub enum SourceKind {
     Redis(RedisSource),
     /// An LDAP directory.
     Ldap(LdapSource),
-    /// Client certificates of an outside CA.
+    /// Client certificates issued by an external CA.
     Certificates(CertificateSource),
-    /// A password file of mosquitto-go-auth.
+    /// A mosquitto-go-auth password file.
     File(FileSource),
 }
 
 impl SourceKind {
-    /// The name of its table.
+    /// Returns the name of the provider's TOML table.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Jwt(_) => "jwt",
@@ -137,31 +137,31 @@ impl SourceKind {
 pub struct CertificateSource {
     /// The CA's certificates in PEM.
     pub ca_file: PathBuf,
-    /// The CA's revocation lists in PEM or DER.
+    /// The CA's CRLs in PEM or DER.
     pub crl_file: Option<PathBuf>,
-    /// The part of the certificate that is the user name.
+    /// The certificate field used as the username.
     #[serde(skip_serializing_if = "is_default")]
     pub username_from: CertificateUsername,
-    /// Takes the user name from a Subject Alternative Name, or from one of several Common Names.
+    /// Takes the username from a Subject Alternative Name, or from one of several Common Names.
     #[serde(skip_serializing_if = "is_default")]
     pub identity: Option<crate::CertificateIdentity>,
-    /// Whether the CA admits no outside users, but only own users whose record pins the certificate's key.
+    /// Whether to accept only built-in users that pin the certificate's key, and no external users.
     #[serde(skip_serializing_if = "is_default")]
     pub pinned_only: bool,
-    /// The CA's lists by URL, what a stale list means, and its OCSP responder.
+    /// CRL download, stale CRL and OCSP settings.
     #[serde(skip_serializing_if = "is_default")]
     pub revocation: crate::RevocationChecks,
 }
 
-/// `[authentication.file]`: a password file of mosquitto-go-auth.
+/// `[authentication.file]`: a mosquitto-go-auth password file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FileSource {
-    /// The file, with one `name:hash` a line.
+    /// The file, with one `name:hash` per line.
     pub path: PathBuf,
-    /// How the salt of a `PBKDF2$` hash is written.
+    /// The salt encoding of `PBKDF2$` hashes.
     #[serde(skip_serializing_if = "is_default")]
     pub salt_encoding: SaltEncoding,
-    /// A service whose `superuser_url` and `acl_url` are asked about the file's users.
+    /// A service whose `superuser_url` and `acl_url` authorise the file's users.
     pub superuser: Option<HttpSource>,
 }

@@ -1,4 +1,4 @@
-//! Checks `[[authentication]]`. Pure.
+//! Validation of `[[authentication]]`. Pure.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::name::is_label;
 use crate::remote::{RemoteTls, scheme_and_host};
 use crate::table::{Checked, EntryError, Mistake, Table};
 
-/// Most sources of one broker.
+/// Maximum identity providers per broker.
 pub const SOURCES_MAX: usize = 16;
 const DAY_SECONDS: u32 = 86_400;
 const KIND: &str = "authentication";
@@ -26,26 +26,26 @@ pub(crate) fn sources(
     Ok(sources)
 }
 
-/// A source that fits the earlier ones and the listeners.
+/// Validates a provider against the preceding providers and the listeners.
 fn beside(raw: &RawSource, earlier: &[Source], listeners: &[Listener]) -> Result<Source, Mistake> {
     let table = Table::default();
-    let advice = format!("give at most {SOURCES_MAX} sources");
+    let advice = format!("specify at most {SOURCES_MAX} identity providers");
     table.need(earlier.len() < SOURCES_MAX, "name", &advice)?;
     table.need(
         earlier.iter().all(|s| s.name != raw.name),
         "name",
-        "give each source its own name",
+        "must be unique among identity providers",
     )?;
     for name in &raw.listeners {
         let exists = listeners.iter().any(|listener| listener.name == *name);
-        table.need(exists, "listeners", &format!("remove {name:?}, which names no listener"))?;
+        table.need(exists, "listeners", &format!("remove {name:?}: no such listener"))?;
     }
     let source = Source::try_from(raw.clone())?;
     let takes_certificates = |it: &Listener| it.allows(Authentication::X509) && it.asks(&source);
     table.need(
         raw.certificates.is_none() || listeners.iter().any(takes_certificates),
         "certificates",
-        "add \"x509\" to the authentication of a TLS listener that asks this source",
+        "add \"x509\" to the authentication of a TLS listener that uses this provider",
     )?;
     Ok(source)
 }
@@ -64,7 +64,11 @@ impl TryFrom<RawSource> for Source {
         table.range("timeout_milliseconds", raw.timeout_milliseconds, 1, 60_000)?;
         table.range("requests_max", raw.requests_max, 1, 4_096)?;
         let is_group = |group: &String| !group.is_empty() && !group.contains(char::is_control);
-        table.need(raw.groups.iter().all(is_group), "groups", "give printable names")?;
+        table.need(
+            raw.groups.iter().all(is_group),
+            "groups",
+            "names must be printable and not empty",
+        )?;
         let kinds = [
             raw.jwt.map(SourceKind::Jwt),
             raw.http.map(SourceKind::Http),
@@ -77,7 +81,7 @@ impl TryFrom<RawSource> for Source {
         ];
         let mut kinds = kinds.into_iter().flatten();
         let (Some(kind), None) = (kinds.next(), kinds.next()) else {
-            let advice = "give exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates and file";
+            let advice = "set exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates and file";
             return Err(Mistake::new("its kind", advice));
         };
         table.inner(kind.name()).kind(&kind)?;
@@ -101,9 +105,9 @@ impl TryFrom<RawSource> for Source {
 }
 
 impl Table {
-    /// A query or filter without the user name would give everybody the same answer.
+    /// Requires the username placeholder; without it every user would get the same result.
     fn names_user(&self, key: &'static str, text: Option<&str>, placeholder: &str) -> Checked {
-        let advice = format!("write {placeholder} for the user name, without quotes");
+        let advice = format!("write {placeholder} for the username, without quotes");
         let has_it =
             |text: &str| text.replace(&format!("'{placeholder}'"), "").contains(placeholder);
         self.need(text.is_none_or(has_it), key, &advice)
@@ -123,51 +127,63 @@ impl Table {
             SourceKind::Redis(redis) => self.redis(redis),
             SourceKind::Ldap(ldap) => self.ldap(ldap),
             SourceKind::File(file) => {
-                self.need(!file.path.as_os_str().is_empty(), "path", "name the password file")?;
+                self.need(!file.path.as_os_str().is_empty(), "path", "specify the password file")?;
                 file.superuser.iter().try_for_each(|http| self.inner("superuser").http(http))
             }
             SourceKind::Certificates(ca) => {
                 let advice = ca.identity.as_ref().and_then(|it| it.advice(ca.username_from));
                 self.need(advice.is_none(), "identity", advice.unwrap_or_default())?;
                 ca.revocation.check(&self.inner("revocation"), ca.crl_file.is_some())?;
-                self.need(!ca.ca_file.as_os_str().is_empty(), "ca_file", "name the CA's PEM file")
+                self.need(
+                    !ca.ca_file.as_os_str().is_empty(),
+                    "ca_file",
+                    "specify the CA's PEM file",
+                )
             }
         }
     }
 
     fn jwt(&self, jwt: &JwtSource) -> Checked {
         let given = [jwt.jwks_url.is_some(), jwt.keys_file.is_some(), jwt.secret.is_some()];
-        let advice = "give at most one of jwks_url, keys_file and secret";
+        let advice = "set at most one of jwks_url, keys_file and secret";
         self.need(given.iter().filter(|given| **given).count() <= 1, "jwks_url", advice)?;
-        self.need(jwt.secret != Some("".into()), "secret", "give a secret that is not empty")?;
+        self.need(jwt.secret != Some("".into()), "secret", "must not be empty")?;
         if let Some(service) = &jwt.service {
             let table = self.inner("service");
             table.http(service)?;
-            let advice = "remove it, because the client's token takes its place";
+            let advice = "remove it, because the client's token is sent instead";
             table.need(service.bearer_token.is_none(), "bearer_token", advice)?;
             let has_database = jwt.postgresql.is_some() || jwt.mysql.is_some();
-            self.need(!has_database, "service", "give either a service or a database")?;
+            self.need(!has_database, "service", "set either a service or a database")?;
         }
         if jwt.trusts_service() {
-            let advice = "remove it, or give the keys with which the broker checks tokens";
+            let advice = "remove it, or configure keys for token verification";
             self.need(jwt.audience.is_none(), "audience", advice)?;
         } else if jwt.keys_file.is_none() && jwt.secret.is_none() {
             self.need(
                 jwt.issuer.is_some(),
                 "issuer",
-                "name the issuer, or give keys_file or secret",
+                "specify the issuer, or set keys_file or secret",
             )?;
-            let advice = "name the audience, so that tokens for other applications are refused";
+            let advice = "specify the audience, so that tokens for other applications are rejected";
             self.need(jwt.audience.is_some(), "audience", advice)?;
             match &jwt.jwks_url {
                 Some(url) => self.url("jwks_url", Some(url), &jwt.tls)?,
                 None => self.url("issuer", jwt.issuer.as_deref(), &jwt.tls)?,
             }
         }
-        self.need(jwt.username_claim.as_deref() != Some(""), "username_claim", "name a claim")?;
+        self.need(
+            jwt.username_claim.as_deref() != Some(""),
+            "username_claim",
+            "must not be empty",
+        )?;
         self.range("leeway_seconds", jwt.leeway_seconds, 0, 600)?;
         self.range("keys_refresh_seconds", jwt.keys_refresh_seconds, 1, DAY_SECONDS)?;
-        self.need(jwt.postgresql.is_none() || jwt.mysql.is_none(), "mysql", "give one database")?;
+        self.need(
+            jwt.postgresql.is_none() || jwt.mysql.is_none(),
+            "mysql",
+            "set only one database",
+        )?;
         for (name, sql, placeholder) in
             [("postgresql", &jwt.postgresql, "$1"), ("mysql", &jwt.mysql, "?")]
         {
@@ -203,17 +219,17 @@ impl Table {
 
     fn ldap(&self, ldap: &LdapSource) -> Checked {
         let is_url = matches!(scheme_and_host(&ldap.url), Some(("ldap" | "ldaps", _)));
-        self.need(is_url, "url", "give ldaps://host or ldap://host")?;
-        self.need(!ldap.base_dn.is_empty(), "base_dn", "name the subtree with the users")?;
+        self.need(is_url, "url", "must be ldaps://host or ldap://host")?;
+        self.need(!ldap.base_dn.is_empty(), "base_dn", "specify the base DN for user searches")?;
         let is_pair = ldap.bind_dn.is_some() == ldap.bind_password.is_some();
-        self.need(is_pair, "bind_dn", "give both bind_dn and bind_password, or neither")?;
+        self.need(is_pair, "bind_dn", "set both bind_dn and bind_password, or neither")?;
         self.names_user("user_filter", ldap.user_filter.as_deref(), "{username}")?;
         self.names_user("superuser_filter", ldap.superuser_filter.as_deref(), "{username}")?;
         let finds_groups = match &ldap.group_filter {
             Some(filter) => filter.contains("{dn}") || filter.contains("{username}"),
             None => ldap.acl_topic_attribute.is_none(),
         };
-        self.need(finds_groups, "group_filter", "give a filter with {dn} or {username}")?;
+        self.need(finds_groups, "group_filter", "specify a filter with {dn} or {username}")?;
         self.connections(ldap.connections_max, &ldap.tls)
     }
 }

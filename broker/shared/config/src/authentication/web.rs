@@ -1,4 +1,4 @@
-//! Sources on the web: tokens of a login service, and a service that checks passwords. Pure.
+//! Settings of the JWT and HTTP identity providers. Pure.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,9 +14,9 @@ use crate::remote::{RemoteTls, Secret};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct JwtSource {
-    /// The `iss` of the tokens. Required unless `keys_file` or `secret` is given.
+    /// The expected `iss` claim. Required unless `keys_file` or `secret` is set.
     pub issuer: Option<String>,
-    /// An `aud` of the tokens. Required unless `keys_file` or `secret` is given.
+    /// The expected `aud` claim. Required unless `keys_file` or `secret` is set.
     pub audience: Option<String>,
     /// The URL of a JSON Web Key Set.
     pub jwks_url: Option<String>,
@@ -24,35 +24,35 @@ pub struct JwtSource {
     pub keys_file: Option<PathBuf>,
     /// The shared secret of HS256, HS384 and HS512.
     pub secret: Option<Secret>,
-    /// The claim with the user name; absent: `sub`. Dots lead into nested objects.
+    /// The username claim; default: `sub`. Use dots for nested claims.
     pub username_claim: Option<String>,
-    /// The claim with the groups; absent: `groups`; empty: none. Dots lead into nested objects.
+    /// The groups claim; default: `groups`; empty: none. Use dots for nested claims.
     pub groups_claim: Option<String>,
-    /// The field of CONNECT that holds the token.
+    /// The CONNECT field that contains the token.
     #[serde(skip_serializing_if = "is_default")]
     pub token_from: TokenFrom,
     /// Whether a token without `exp` is accepted.
     #[serde(skip_serializing_if = "is_default")]
     pub allow_missing_expiry: bool,
-    /// How far `nbf` may lie in the future, 0 to 600; absent: 30.
+    /// The clock skew allowed for `nbf`, 0 to 600; default: 30.
     pub leeway_seconds: Option<u32>,
-    /// The age at which fetched keys are fetched again, 1 to 86,400; absent: 300.
+    /// The key refresh interval, 1 to 86,400; default: 300.
     pub keys_refresh_seconds: Option<u32>,
-    /// TLS towards the issuer.
+    /// TLS settings for the issuer.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
-    /// For mosquitto-go-auth: a database that must know the token's user. Its `query` selects a
-    /// count; an empty one accepts every user.
+    /// For mosquitto-go-auth: a database in which the token's user must exist. Its `query` selects
+    /// a count; an empty query accepts every user.
     pub postgresql: Option<Box<SqlSource>>,
-    /// The same with MySQL.
+    /// Like `postgresql`, for MySQL.
     pub mysql: Option<Box<SqlSource>>,
-    /// For mosquitto-go-auth: a web service that gets the token as `Authorization: Bearer …`, and must
-    /// accept it. Without keys and issuer, only this service checks a token.
+    /// For mosquitto-go-auth: a web service that must accept the token, sent as `Authorization:
+    /// Bearer …`. Without keys or an issuer, this is the only verification.
     pub service: Option<Box<HttpSource>>,
 }
 
 impl JwtSource {
-    /// Whether the broker has no keys, and leaves the check of a token to the service.
+    /// Whether no keys are configured, so that only the service verifies tokens.
     pub const fn trusts_service(&self) -> bool {
         self.service.is_some()
             && self.issuer.is_none()
@@ -62,7 +62,7 @@ impl JwtSource {
     }
 }
 
-/// The field of CONNECT that holds a token.
+/// The CONNECT field that contains the token.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -71,7 +71,7 @@ pub enum TokenFrom {
     /// The password.
     #[default]
     Password,
-    /// The user name, as with mosquitto-go-auth.
+    /// The username, as with mosquitto-go-auth.
     Username,
 }
 
@@ -79,29 +79,29 @@ pub enum TokenFrom {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSource {
-    /// The URL that gets a POST for a login.
+    /// The URL to which logins are POSTed.
     pub url: String,
     /// For mosquitto-go-auth: a user that this URL accepts may use every topic.
     pub superuser_url: Option<String>,
-    /// For mosquitto-go-auth: the URL that decides about each topic that no rule allows.
+    /// For mosquitto-go-auth: the URL that authorises topics that no ACL allows.
     pub acl_url: Option<String>,
-    /// The form of the request.
+    /// The request format.
     #[serde(skip_serializing_if = "is_default")]
     pub request: HttpRequest,
-    /// The form of the response.
+    /// The response format.
     #[serde(skip_serializing_if = "is_default")]
     pub response: HttpResponse,
     /// Sent as `Authorization: Bearer …`.
     pub bearer_token: Option<Secret>,
-    /// More headers of each request.
+    /// Additional request headers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, Secret>,
-    /// TLS towards the service.
+    /// TLS settings for the connection.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
 
-/// How a request carries `username`, `password` and `clientid`.
+/// The encoding of `username`, `password` and `clientid` in a request.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -114,19 +114,19 @@ pub enum HttpRequest {
     Form,
 }
 
-/// How a response accepts a user.
+/// The response that indicates a successful login.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum HttpResponse {
-    /// By `{"result": "allow"}`, optionally with groups, quotas and an expiry.
+    /// `{"result": "allow"}`, optionally with groups, quotas and an expiry.
     #[default]
     Identity,
-    /// By a status of 2xx alone.
+    /// Any 2xx status.
     Status,
-    /// By `{"ok": true}`, as with mosquitto-go-auth.
+    /// `{"ok": true}`, as with mosquitto-go-auth.
     Json,
-    /// By the text `ok`, as with mosquitto-go-auth.
+    /// The text `ok`, as with mosquitto-go-auth.
     Text,
 }

@@ -1,4 +1,4 @@
-//! `[enrolment]`: devices get their certificates from the broker, by EST (RFC 7030). Pure.
+//! `[enrolment]`: settings for device certificate enrolment over EST (RFC 7030). Pure.
 
 mod tokens;
 
@@ -16,41 +16,41 @@ use crate::validate::{named, range};
 
 /// Ten years.
 const LIFETIME_SECONDS_MAX: u32 = 87_600 * 3_600;
-/// The connections must fit into the open files that a broker keeps for itself.
+/// Must fit within the file descriptors that the broker reserves for itself.
 const CONNECTIONS_MAX: u32 = 256;
 
 /// `[enrolment]`. A broker without the table issues no certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Enrolment {
-    /// Address and port of the HTTPS endpoint, which shows the certificate of `[tls]`.
+    /// Listen address of the HTTPS endpoint, which uses the `[tls]` certificate.
     pub listen: SocketAddr,
-    /// The certificate of the CA that signs, followed by its own issuers if it has any.
+    /// The issuing CA's certificate, followed by its chain, if any.
     pub ca_certificate: PathBuf,
     /// The CA's private key.
     pub ca_key: PathBuf,
     /// Earlier CAs, whose certificates may still be renewed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_ca_file: Option<PathBuf>,
-    /// The tokens that devices may show: see [`token_lines`].
+    /// Enrolment tokens, one `TOKEN name=PATTERN [expires=TIME] [once]` per line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
-    /// The CAs of the factory certificates that devices may show.
+    /// CAs whose factory certificates authenticate devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub factory_ca_file: Option<PathBuf>,
-    /// Their revocation lists.
+    /// CRLs of the factory CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub factory_crl_file: Option<PathBuf>,
-    /// The names that are issued; `*` stands for any text. Empty: all names.
+    /// Allowed certificate names, with `*` as a wildcard; empty: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub names: Vec<String>,
     /// How long a certificate is valid, from an hour to ten years; default: 90 days.
     #[serde(default = "default_lifetime_seconds")]
     pub lifetime_seconds: u32,
-    /// Whether the base64 of an answer has line breaks; absent: if the request has a `User-Agent`.
+    /// Whether Base64 responses are line-wrapped; default: if the request has a `User-Agent`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line_breaks: Option<bool>,
-    /// How often devices may ask.
+    /// Enrolment rate limits.
     #[serde(default, skip_serializing_if = "is_default")]
     pub limits: EnrolmentLimits,
 }
@@ -59,17 +59,17 @@ fn default_lifetime_seconds() -> u32 {
     90 * 86_400
 }
 
-/// `[enrolment.limits]`. Each broker counts for itself.
+/// `[enrolment.limits]`. The limits apply per broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct EnrolmentLimits {
-    /// Certificates for one name in an hour.
+    /// Maximum certificates per name per hour.
     pub per_name_per_hour: u32,
-    /// Wrong tokens from one address in a minute. Beyond it, none of its tokens is looked at.
+    /// Maximum invalid tokens per address per minute; further tokens are rejected unchecked.
     pub failures_per_address_per_minute: u32,
-    /// Certificates for all names in a second.
+    /// Maximum certificates per second, in total.
     pub per_second: u32,
-    /// Connections that are served at the same time.
+    /// Maximum concurrent connections.
     pub connections: u32,
 }
 
@@ -84,7 +84,7 @@ impl Default for EnrolmentLimits {
     }
 }
 
-/// The checked table.
+/// Validates `[enrolment]`.
 pub(crate) fn enrolment(raw: &RawConfig) -> Result<Option<Enrolment>, ConfigError> {
     let Some(table) = &raw.enrolment else { return Ok(None) };
     let at = KeyPath::from("enrolment");

@@ -1,17 +1,17 @@
-//! The token file of enrolment. Pure.
+//! Parser for the enrolment token file. Pure.
 //!
-//! A line is `TOKEN name=PATTERN [expires=TIME] [once]`. `sha256:` and 64 hex digits may stand for the
-//! token. `#` begins a comment. Errors never quote a line, because it holds a secret.
+//! A line is `TOKEN name=PATTERN [expires=TIME] [once]`. The token may be `sha256:` and 64 hex
+//! digits. `#` starts a comment. Errors never quote a line, because it contains a secret.
 //!
-//! A line that is cut short could allow more than the whole one: other names, or all time. So a line
-//! counts only with its line break or a comment behind it.
+//! A truncated line could allow other names or lose its expiry, so a line is valid only if it ends
+//! with a line break or a comment.
 
 use std::collections::HashMap;
 
 /// A shorter token could be guessed.
 const TOKEN_CHARACTERS_MIN: usize = 16;
 
-/// A token as the file has it.
+/// A token in plaintext or hashed form.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum TokenSecret<'a> {
     /// The token itself.
@@ -20,35 +20,35 @@ pub enum TokenSecret<'a> {
     Sha256([u8; 32]),
 }
 
-/// One token and what it allows.
+/// A token and its restrictions.
 #[derive(Clone, Copy)]
 pub struct TokenLine<'a> {
-    /// The line's number, from 1. It names the token in logs.
+    /// The 1-based line number, which identifies the token in logs.
     pub number: usize,
     /// The token.
     pub secret: TokenSecret<'a>,
-    /// The names that it may ask for; `*` stands for any text.
+    /// The allowed certificate names, with `*` as a wildcard.
     pub names: &'a str,
-    /// The first Unix second at which it is no longer valid.
+    /// The expiry time in Unix seconds, exclusive.
     pub expires_at: Option<i64>,
     /// Whether it enrols only one device.
     pub is_single_use: bool,
 }
 
-/// A line of the token file is wrong.
+/// An invalid line in the token file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {advice}")]
 pub struct TokenFileError {
-    /// The line, from 1.
+    /// The 1-based line number.
     pub line: usize,
-    /// What to change.
+    /// How to fix the error.
     pub advice: String,
 }
 
-/// Reads a token file.
+/// Parses a token file.
 ///
 /// # Errors
-/// The first line that is wrong.
+/// Returns the first invalid line.
 pub fn token_lines(text: &str) -> Result<Vec<TokenLine<'_>>, TokenFileError> {
     let (mut lines, mut seen) = (Vec::new(), HashMap::new());
     for (number, text) in (1..).zip(text.trim_start_matches('\u{feff}').split_inclusive('\n')) {
@@ -83,7 +83,7 @@ fn line<'a>(
                 names = Some(pattern);
             }
             Some(("expires", time)) if expires_at.is_none() => {
-                let advice = "write the time with its zone, as in expires=2030-01-31T00:00:00Z";
+                let advice = "the time must include a zone, as in expires=2030-01-31T00:00:00Z";
                 let time: jiff::Timestamp = time.parse().map_err(|_| advice)?;
                 expires_at = Some(time.as_second());
             }
@@ -95,23 +95,23 @@ fn line<'a>(
             }
         }
     }
-    let names = names.ok_or("write name=PATTERN behind the token; name=* allows all names")?;
+    let names = names.ok_or("add name=PATTERN after the token; name=* allows all names")?;
     Ok(TokenLine { number, secret, names, expires_at, is_single_use })
 }
 
 fn secret(token: &str) -> Result<TokenSecret<'_>, &'static str> {
     if token.starts_with("name=") || token.starts_with("expires=") {
-        return Err("the token is missing: write it first");
+        return Err("the token is missing: it must start the line");
     }
     let Some(hex) = token.strip_prefix("sha256:") else {
         let is_usable =
             token.len() >= TOKEN_CHARACTERS_MIN && token.bytes().all(|b| b.is_ascii_graphic());
-        let advice = "a token has at least 16 ASCII characters: `openssl rand -hex 16` makes one";
+        let advice = "a token must have at least 16 ASCII characters: generate one with `openssl rand -hex 16`";
         return is_usable.then_some(TokenSecret::Plain(token)).ok_or(advice);
     };
     let digits: Option<Vec<u32>> = hex.chars().map(|digit| digit.to_digit(16)).collect();
     let digits = digits.filter(|digits| digits.len() == 64);
-    let digits = digits.ok_or("write 64 hex digits after sha256:")?;
+    let digits = digits.ok_or("expected 64 hex digits after sha256:")?;
     Ok(TokenSecret::Sha256(std::array::from_fn(|at| {
         (digits[2 * at] * 16 + digits[2 * at + 1]) as u8
     })))

@@ -1,4 +1,4 @@
-//! `[[bridge]]`: the connection to another broker. Pure.
+//! `[[bridge]]`: settings of a bridge to a remote broker. Pure.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -17,36 +17,36 @@ use crate::remote::{RemoteTls, Secret, host_and_port};
 pub struct BridgeSpec {
     /// Unique among bridges: 1 to 400 bytes without `+`, `#` and control characters.
     pub name: String,
-    /// The topic of refused messages; absent: `dead-letter/NAME`.
+    /// The dead-letter topic; default: `dead-letter/NAME`.
     pub dead_letter_topic: Option<String>,
-    /// Where the state of the link is published, as a retained `1` or `0`.
+    /// Where the connection state is published, as a retained `1` or `0`.
     pub notifications: Notifications,
-    /// The topic of that state; absent: `$SYS/broker/connection/CLIENT_ID/state`.
+    /// The connection state topic; default: `$SYS/broker/connection/CLIENT_ID/state`.
     pub notification_topic: Option<String>,
-    /// Whether an outgoing topic that matches the state's topic carries the `1` of each connection.
+    /// Whether the state `1` is forwarded on connect if an outgoing filter matches its topic.
     #[serde(skip_serializing_if = "is_default")]
     pub forward_state: bool,
-    /// Whether the retained messages go out again when either side has not kept its part of the session.
+    /// Whether retained messages are resent when either broker has lost the session.
     #[serde(skip_serializing_if = "is_default")]
     pub resend_retained: bool,
-    /// Whether outgoing messages are dropped while there is no connection. Those of rules still wait.
+    /// Whether outgoing messages are dropped while disconnected. Messages from rules stay queued.
     #[serde(skip_serializing_if = "is_default")]
     pub drop_while_disconnected: bool,
-    /// Whether a changed table of `broker.toml` waits for the end of the current connection.
+    /// Whether changes in `broker.toml` apply only after the current connection closes.
     #[serde(skip_serializing_if = "is_default")]
     pub reload_lazily: bool,
-    /// The far side.
+    /// The remote broker.
     pub remote: BridgeRemote,
-    /// The will on the far side. [`Notifications::Both`] needs the will for itself.
+    /// The will on the remote broker. Cannot be combined with `notifications = "both"`.
     pub will: Option<BridgeWill>,
-    /// The limits of the queue of outgoing messages.
+    /// Outgoing queue limits.
     pub queue: QueueSpec,
-    /// What crosses the bridge; at most 1,000. A bridge that only rules use has none.
+    /// Up to 1,000 topic mappings. A bridge used only by rules needs none.
     pub topics: Vec<BridgeTopic>,
 }
 
 impl BridgeSpec {
-    /// The topic of refused messages.
+    /// Returns the dead-letter topic.
     pub fn dead_letter_topic(&self) -> String {
         super::dead_letter_topic(self.dead_letter_topic.as_deref(), &self.name)
     }
@@ -64,18 +64,18 @@ impl BridgeSpec {
     }
 }
 
-/// Where a bridge publishes the state of its link.
+/// Where a bridge publishes its connection state.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub enum Notifications {
-    /// Nowhere.
+    /// Disabled.
     Off,
     /// On this broker.
     #[default]
     Local,
-    /// On both brokers. On the far side, the `0` is the bridge's will.
+    /// On both brokers. The remote `0` is the bridge's will.
     Both,
 }
 
@@ -84,51 +84,51 @@ pub enum Notifications {
 #[serde(default, deny_unknown_fields)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub struct BridgeRemote {
-    /// Whether the bridge stays disconnected. It keeps its queue, and needs no other key here.
+    /// Keeps the bridge disconnected and preserves its queue. Other `remote` keys become optional.
     #[serde(skip_serializing_if = "is_default")]
     pub suspended: bool,
-    /// 1 to 16 URLs that [`BridgeAddress::parse`] reads. The next one is tried when one fails.
+    /// 1 to 16 `mqtt://`, `mqtts://`, `ws://` or `wss://` URLs, tried in order.
     #[serde(alias = "address", deserialize_with = "super::words")]
     pub addresses: Vec<String>,
-    /// Whether all addresses are equal. Otherwise the first is preferred.
+    /// Whether all addresses have equal priority. Otherwise the first is preferred.
     pub round_robin: bool,
-    /// The local address of the connection; absent: the system chooses.
+    /// The source address; default: chosen by the system.
     pub bind_address: Option<IpAddr>,
-    /// The version of MQTT; see [`BridgeRemote::protocol`] for the default.
+    /// The MQTT version; default: 5.0, or 3.1.1 for Azure IoT Hub.
     pub protocol: Option<ProtocolVersion>,
-    /// The limits and the login of a known service.
+    /// Preset limits and authentication for a cloud service.
     pub profile: BridgeProfile,
-    /// The client identifier; absent: the cluster's or the machine's name, a dot and the bridge's.
+    /// The client ID; default: the cluster or host name, a dot and the bridge name.
     pub client_id: Option<String>,
-    /// The user name.
+    /// The username.
     pub username: Option<Secret>,
     /// The password.
     pub password: Option<Secret>,
     /// Keep Alive, at least 1; default: 60.
     pub keep_alive_seconds: u16,
-    /// Whether the far side starts a new session at each connection.
+    /// Whether each connection starts a new remote session.
     pub clean_start: bool,
-    /// MQTT 5.0: Session Expiry Interval; absent: for ever, or 0 with `clean_start`.
+    /// MQTT 5.0: Session Expiry Interval; default: unlimited, or 0 with `clean_start`.
     pub session_expiry_seconds: Option<u32>,
     /// MQTT 3: whether the bridge first tries Mosquitto's bridge flag; default: true.
     pub try_private: bool,
     /// Whether outgoing messages keep RETAIN; default: true.
     pub outgoing_retain: bool,
-    /// Whether the bridge unsubscribes on the far side from topics that only go out.
+    /// Whether to unsubscribe from outgoing-only topics on the remote broker.
     pub attempt_unsubscribe: bool,
-    /// The largest packet that is sent; absent: what the far side or the profile allows.
+    /// Maximum outgoing packet size; default: the remote broker's or profile's limit.
     pub packet_bytes_max: Option<u32>,
-    /// Most unacknowledged outgoing messages; absent: what the far side or the profile allows.
+    /// Maximum in-flight outgoing messages; default: the remote broker's or profile's limit.
     pub inflight_max: Option<u16>,
-    /// MQTT 5.0: most unacknowledged incoming messages; absent: the bridge chooses.
+    /// MQTT 5.0: maximum in-flight incoming messages; default: automatic.
     pub receive_maximum: Option<u16>,
-    /// The first pause before a new connection, at least 1; default: 500.
+    /// The initial reconnect backoff, at least 1; default: 500.
     pub reconnect_min_milliseconds: u32,
-    /// The longest such pause; default: 30,000.
+    /// The maximum reconnect backoff; default: 30,000.
     pub reconnect_max_milliseconds: u32,
-    /// The ALPN protocol; absent: that of the profile, or none.
+    /// The ALPN protocol; default: the profile's, if any.
     pub alpn: Option<String>,
-    /// A folder of trust anchors in PEM, beside `tls.ca_file`.
+    /// A directory of PEM CA certificates, in addition to `tls.ca_file`.
     pub ca_dir: Option<PathBuf>,
     /// TLS for `mqtts` and `wss` addresses.
     #[serde(skip_serializing_if = "is_default")]
@@ -195,7 +195,7 @@ pub struct BridgeAddress<'a> {
 }
 
 impl<'a> BridgeAddress<'a> {
-    /// Reads `mqtt://`, `mqtts://`, `ws://` or `wss://`; `None` if malformed or with credentials.
+    /// Parses an `mqtt`, `mqtts`, `ws` or `wss` URL; `None` if malformed or it has credentials.
     pub fn parse(url: &'a str) -> Option<Self> {
         let (scheme, rest) = url.split_once("://")?;
         let (is_tls, is_websocket, port) = match scheme.to_ascii_lowercase().as_str() {
@@ -213,7 +213,7 @@ impl<'a> BridgeAddress<'a> {
     }
 }
 
-/// The service on the far side.
+/// The type of remote broker.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -224,7 +224,7 @@ pub enum BridgeProfile {
     Generic,
     /// AWS IoT Core.
     AwsIotCore,
-    /// Azure IoT Hub. The client identifier is the device's.
+    /// Azure IoT Hub. The client ID is the device ID.
     AzureIotHub,
 }
 
@@ -232,13 +232,13 @@ pub enum BridgeProfile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AwsLogin {
-    /// The region; absent: the label after `.iot.` in the host's name.
+    /// The region; default: the label after `.iot.` in the host name.
     pub region: Option<String>,
-    /// The identifier of the access key.
+    /// The access key ID.
     pub access_key_id: Secret,
-    /// The access key.
+    /// The secret access key.
     pub secret_access_key: Secret,
-    /// The token of temporary credentials.
+    /// The session token for temporary credentials.
     pub session_token: Option<Secret>,
 }
 
@@ -246,11 +246,11 @@ pub struct AwsLogin {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AzureLogin {
-    /// The key of the device or of the policy, in base 64.
+    /// The device or policy key, in Base64.
     pub shared_access_key: Secret,
-    /// The shared access policy; absent: the key is the device's.
+    /// The shared access policy; omit for a device key.
     pub policy_name: Option<String>,
-    /// The lifetime of a token, from 2 seconds to a year; absent: 3,600.
+    /// The lifetime of a token, from 2 seconds to a year; default: 3,600.
     pub token_seconds: Option<u32>,
 }
 
@@ -258,29 +258,29 @@ pub struct AzureLogin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BridgeWill {
-    /// The topic on the far side.
+    /// The topic on the remote broker.
     pub topic: String,
     /// The payload, at most 65,535 bytes.
     pub payload: String,
-    /// 0 to 2.
+    /// The QoS, 0 to 2.
     pub qos: u8,
     /// The RETAIN flag.
     pub retain: bool,
 }
 
-/// `[[bridge.topics]]`. A message that crosses loses one side's prefix and gains the other's.
+/// `[[bridge.topics]]`. Forwarding replaces the source prefix with the destination prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BridgeTopic {
-    /// Which way messages go; default: out.
+    /// The forwarding direction; default: out.
     pub direction: Direction,
-    /// The topic filter after the prefix. If it is empty, the two prefixes are whole topics.
+    /// The topic filter after the prefix. If empty, the prefixes are complete topics.
     pub filter: String,
-    /// The highest QoS on the link, 0 to 2; default: 1.
+    /// Maximum QoS over the bridge, 0 to 2; default: 1.
     pub qos: u8,
     /// The prefix on this broker.
     pub local_prefix: String,
-    /// The prefix on the far side.
+    /// The prefix on the remote broker.
     pub remote_prefix: String,
 }
 
@@ -297,23 +297,23 @@ impl BridgeTopic {
         format!("{}{}", self.local_prefix, self.filter)
     }
 
-    /// The topic filter on the far side.
+    /// The topic filter on the remote broker.
     pub fn remote_filter(&self) -> String {
         format!("{}{}", self.remote_prefix, self.filter)
     }
 }
 
-/// Which way messages cross a bridge.
+/// A bridge's forwarding direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
-    /// To the far side.
+    /// To the remote broker.
     #[serde(alias = "Out")]
     Out,
-    /// From the far side.
+    /// From the remote broker.
     #[serde(alias = "In")]
     In,
-    /// Both ways.
+    /// Both directions.
     #[serde(alias = "Both")]
     Both,
 }

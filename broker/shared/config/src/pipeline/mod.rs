@@ -1,6 +1,6 @@
-//! `[[rule]]`, `[[sink]]` and `[[bridge]]`. The same types are the bodies of their records. Pure.
+//! Integration settings: `[[rule]]`, `[[sink]]` and `[[bridge]]`, also stored in records. Pure.
 //!
-//! The checks here need no SQL. `broker-pipeline` checks queries, templates and references.
+//! Validation here parses no SQL. `broker-pipeline` checks queries, templates and references.
 
 mod bridge;
 mod rule;
@@ -23,7 +23,7 @@ pub use sink::{
 };
 pub use validate::INTEGRATIONS_MAX;
 
-/// The integrations of a stand-alone broker's file.
+/// The integrations configured on a stand-alone broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Integrations {
     /// `[[rule]]`.
@@ -40,13 +40,13 @@ pub struct Integrations {
     pub streams: Vec<crate::StreamSpec>,
 }
 
-/// The limits of the queue of a rule or a bridge.
+/// Queue limits of a rule or bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct QueueSpec {
-    /// Most bytes, at least 1,024; default: 1 GiB.
+    /// Maximum bytes, at least 1,024; default: 1 GiB.
     pub bytes_max: u64,
-    /// Most messages, 1 to 100,000,000; default: 1,000,000.
+    /// Maximum messages, 1 to 100,000,000; default: 1,000,000.
     pub messages_max: u64,
     /// Which message a full queue drops.
     pub when_full: WhenFull,
@@ -65,11 +65,11 @@ impl Default for QueueSpec {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum WhenFull {
-    /// The one that has waited longest.
+    /// The oldest message.
     #[default]
     #[serde(alias = "DropOldest")]
     DropOldest,
-    /// The one that arrives.
+    /// The incoming message.
     #[serde(alias = "DropNewest")]
     DropNewest,
 }
@@ -78,10 +78,10 @@ fn dead_letter_topic(given: Option<&str>, name: &str) -> String {
     given.map_or_else(|| format!("dead-letter/{name}"), str::to_owned)
 }
 
-/// Reads a list, or a text whose words are the items.
+/// Deserialises a list, or a string split into words.
 fn words<'de, D: Deserializer<'de>>(source: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
-    #[serde(untagged, expecting = "expected a text or a list of texts")]
+    #[serde(untagged, expecting = "expected a string or a list of strings")]
     enum Words {
         Text(String),
         List(Vec<String>),

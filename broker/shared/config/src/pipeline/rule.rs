@@ -1,6 +1,6 @@
-//! `[[rule]]`: which messages, and what becomes of them. Pure.
+//! `[[rule]]`: a rule's query and actions. Pure.
 //!
-//! A *template* is a text in which `${name}` stands for a field that the rule selects.
+//! A *template* is a string in which `${name}` expands to a field that the rule selects.
 
 use std::collections::BTreeMap;
 
@@ -17,35 +17,35 @@ pub struct RuleSpec {
     pub name: String,
     /// The query.
     pub sql: String,
-    /// Whether the targets get each publisher's messages in order.
+    /// Whether each publisher's messages are delivered in order.
     pub ordered: bool,
-    /// The topic of refused messages; absent: `dead-letter/NAME`.
+    /// The dead-letter topic; default: `dead-letter/NAME`.
     pub dead_letter_topic: Option<String>,
-    /// The limits of the queue.
+    /// Queue limits.
     pub queue: QueueSpec,
-    /// What is done with each row; 1 to 16.
+    /// 1 to 16 actions, run for each result row.
     pub actions: Vec<ActionSpec>,
-    /// The stream that the rule reads, so that it can start in the past; absent: live messages.
+    /// A stream to read, which allows replay; default: live messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stream: Option<crate::RuleStream>,
 }
 
 impl RuleSpec {
-    /// The topic of refused messages.
+    /// Returns the dead-letter topic.
     pub fn dead_letter_topic(&self) -> String {
         super::dead_letter_topic(self.dead_letter_topic.as_deref(), &self.name)
     }
 }
 
-/// What a rule does with a row.
+/// An action run for each result row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ActionSpec {
-    /// Publishes it on this broker.
+    /// Publishes the row on this broker.
     Republish(RepublishAction),
-    /// Writes it to a sink.
+    /// Writes the row to a sink.
     Sink(SinkAction),
-    /// Publishes it on the far side of a bridge.
+    /// Publishes the row to a bridge's remote broker.
     Bridge(BridgeAction),
 }
 
@@ -59,43 +59,43 @@ pub enum Setting<T> {
     Template(String),
 }
 
-/// The action `republish`.
+/// The `republish` action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RepublishAction {
-    /// The template of the topic.
+    /// The topic template.
     pub topic: String,
-    /// 0 to 2; absent: 1.
+    /// The QoS, 0 to 2; default: 1.
     pub qos: Option<Setting<u8>>,
-    /// The RETAIN flag; absent: false.
+    /// The RETAIN flag; default: false.
     pub retain: Option<Setting<bool>>,
-    /// The template of the payload; absent: the row as JSON.
+    /// The payload template; default: the row as JSON.
     pub payload: Option<String>,
     /// User properties, with templates as values.
     #[serde(skip_serializing_if = "is_default")]
     pub user_properties: BTreeMap<String, String>,
 }
 
-/// The action `bridge`.
+/// The `bridge` action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BridgeAction {
     /// The bridge.
     pub name: String,
-    /// The template of the topic on the far side. No prefix is added.
+    /// The remote topic template. No prefix is added.
     pub topic: String,
-    /// 0 to 2; absent: 1.
+    /// The QoS, 0 to 2; default: 1.
     pub qos: Option<Setting<u8>>,
-    /// The RETAIN flag; absent: false.
+    /// The RETAIN flag; default: false.
     pub retain: Option<Setting<bool>>,
-    /// The template of the payload; absent: the row as JSON.
+    /// The payload template; default: the row as JSON.
     pub payload: Option<String>,
     /// User properties, with templates as values.
     #[serde(skip_serializing_if = "is_default")]
     pub user_properties: BTreeMap<String, String>,
 }
 
-/// The action `sink`. The sink's type decides which keys apply. All texts but `name` are templates.
+/// The `sink` action. Valid keys depend on the sink type. All strings but `name` are templates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SinkAction {
@@ -108,15 +108,15 @@ pub struct SinkAction {
     pub command: Vec<String>,
     /// Kafka: the topic; required.
     pub topic: Option<String>,
-    /// Kafka: the record's key; absent: the publisher's client identifier.
+    /// Kafka: the record's key; default: the publisher's client ID.
     pub key: Option<String>,
-    /// Kafka: the record's value; absent: the row as JSON.
+    /// Kafka: the record's value; default: the row as JSON.
     pub value: Option<String>,
-    /// HTTP: the method; absent: POST.
+    /// HTTP: the method; default: POST.
     pub method: Option<HttpMethod>,
-    /// HTTP: the path and query that follow the sink's URL.
+    /// HTTP: the path and query appended to the sink's URL.
     pub path: Option<String>,
-    /// HTTP: the body; absent: the row as JSON, or nothing for GET and DELETE.
+    /// HTTP: the body; default: the row as JSON, or nothing for GET and DELETE.
     pub body: Option<String>,
     /// Kafka and HTTP: headers.
     #[serde(skip_serializing_if = "is_default")]

@@ -1,4 +1,4 @@
-//! `[[sink]]`: the connection to one system. Pure.
+//! `[[sink]]`: connection settings for an external system that rules write to. Pure.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use crate::remote::{RemoteTls, Secret};
 pub struct SinkSpec {
     /// Unique among sinks: 1 to 400 bytes without `+`, `#` and control characters.
     pub name: String,
-    /// Most connections, 1 to 256; default: 4.
+    /// Maximum connections, 1 to 256; default: 4.
     pub connections_max: u16,
-    /// How long the target may take to connect or answer, 1 to 600,000; default: 15,000.
+    /// The connect and request timeout, 1 to 600,000; default: 15,000.
     pub timeout_milliseconds: u32,
-    /// How many messages are written at once.
+    /// Batch limits.
     pub batch: BatchSpec,
     /// PostgreSQL.
     pub postgresql: Option<SqlSink>,
@@ -138,11 +138,11 @@ impl SinkKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BatchSpec {
-    /// Most messages, 1 to 10,000; default: 500.
+    /// Maximum messages, 1 to 10,000; default: 500.
     pub messages_max: u32,
-    /// Most bytes, 1 KiB to 64 MiB; default: 4 MiB.
+    /// Maximum bytes, 1 KiB to 64 MiB; default: 4 MiB.
     pub bytes_max: u32,
-    /// How long the first message waits for more, 0 to 60,000; default: 20.
+    /// Maximum wait for a batch to fill, 0 to 60,000; default: 20.
     pub linger_milliseconds: u32,
 }
 
@@ -156,38 +156,38 @@ impl Default for BatchSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqlSink {
-    /// `host`, `host:port`, or the absolute path of a Unix socket (PostgreSQL: also of its folder).
+    /// `host`, `host:port`, or a Unix socket's absolute path (PostgreSQL: or its directory).
     pub address: String,
     /// The name of the database.
     pub database: String,
-    /// The broker's user at the server; required.
+    /// The database username; required.
     pub username: Option<Secret>,
-    /// That user's password.
+    /// The password for `username`.
     pub password: Option<Secret>,
-    /// TLS towards the server. A Unix socket has none.
+    /// TLS settings; not used with a Unix socket.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
 
-/// `[sink.redis]`: the way to Redis, which a source of identity takes too.
+/// `[sink.redis]`: Redis connection settings, also used by the identity provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSink {
-    /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16 with commas between them.
+    /// `host` or `host:port`. With `cluster` or `sentinel`, up to 16, separated by commas.
     pub address: String,
-    /// Whether the addresses are those of nodes of a Redis Cluster.
+    /// Whether `address` lists Redis Cluster nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub cluster: bool,
-    /// With this, the addresses are those of Sentinels.
+    /// Enables Redis Sentinel; `address` then lists the Sentinels.
     #[serde(skip_serializing_if = "is_default")]
     pub sentinel: Option<RedisSentinel>,
-    /// The number of the database.
+    /// The database number.
     pub database: u16,
-    /// The broker's user at the server; absent: the default user.
+    /// The Redis username; if unset, the default user.
     pub username: Option<Secret>,
-    /// That user's password.
+    /// The password for `username`.
     pub password: Option<Secret>,
-    /// TLS towards the server.
+    /// TLS settings for the connection.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
@@ -199,15 +199,15 @@ impl RedisSink {
     }
 }
 
-/// How Redis Sentinel is asked for the primary.
+/// Redis Sentinel settings for discovering the primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedisSentinel {
     /// The name under which the Sentinels monitor the primary.
     pub primary: String,
-    /// The broker's user at the Sentinels; absent: the default user.
+    /// The Sentinel username; if unset, the default user.
     pub username: Option<Secret>,
-    /// That user's password; absent: no login.
+    /// The Sentinel password; default: no authentication.
     pub password: Option<Secret>,
 }
 
@@ -218,17 +218,17 @@ pub struct KafkaSink {
     /// The bootstrap servers, each `host` or `host:port`; 1 to 16.
     #[serde(alias = "address", deserialize_with = "super::words")]
     pub addresses: Vec<String>,
-    /// The SASL user; absent: no SASL.
+    /// The SASL user; default: no SASL.
     pub username: Option<Secret>,
-    /// That user's password.
+    /// The password for `username`.
     pub password: Option<Secret>,
     /// The SASL mechanism.
     pub mechanism: SaslMechanism,
     /// How batches are compressed.
     pub compression: KafkaCompression,
-    /// Most bytes of a produce request, 1 KiB to 64 MiB; absent: what Kafka accepts by default.
+    /// Maximum produce request size, 1 KiB to 64 MiB; default: Kafka's default limit.
     pub request_bytes_max: Option<u32>,
-    /// TLS towards the servers.
+    /// TLS settings for the connections.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }
@@ -239,7 +239,7 @@ pub struct KafkaSink {
 )]
 #[serde(rename_all = "snake_case")]
 pub enum KafkaCompression {
-    /// Not at all.
+    /// No compression.
     #[default]
     None,
     /// With gzip.
@@ -248,7 +248,7 @@ pub enum KafkaCompression {
     Snappy,
 }
 
-/// How a Kafka user logs in.
+/// The SASL mechanism for Kafka.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
 )]
@@ -270,20 +270,20 @@ pub enum SaslMechanism {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct HttpSink {
-    /// The URL. An action's path follows it.
+    /// The base URL, to which an action's path is appended.
     pub url: String,
-    /// The user of Basic authentication.
+    /// The Basic authentication username.
     pub username: Option<Secret>,
-    /// That user's password.
+    /// The password for `username`.
     pub password: Option<Secret>,
     /// Sent as `Authorization: Bearer …`.
     pub bearer_token: Option<Secret>,
-    /// Whether one request carries many bodies, as a JSON array.
+    /// Whether to batch bodies into one request, as a JSON array.
     pub json_array: bool,
-    /// More headers of each request.
+    /// Additional request headers.
     #[serde(skip_serializing_if = "is_default")]
     pub headers: BTreeMap<String, Secret>,
-    /// TLS towards the service.
+    /// TLS settings for the connection.
     #[serde(skip_serializing_if = "is_default")]
     pub tls: RemoteTls,
 }

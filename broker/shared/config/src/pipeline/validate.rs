@@ -1,4 +1,4 @@
-//! Checks `[[rule]]` and `[[sink]]`, and the lists as a whole. Pure.
+//! Validation of `[[rule]]`, `[[sink]]` and the integration lists. Pure.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +12,9 @@ use crate::remote::host_and_port;
 use crate::table::{ADDRESSES_MAX, Checked, EntryError, Mistake, Table};
 use crate::topics::wildcards;
 
-/// Most integrations of each kind on one broker.
+/// Maximum integrations of each kind per broker.
 pub const INTEGRATIONS_MAX: usize = 1_000;
-/// A namespace and a name of Kubernetes fit.
+/// Long enough for a Kubernetes namespace and name.
 const NAME_BYTES_MAX: usize = 400;
 const ACTIONS_MAX: usize = 16;
 const BATCH_BYTES_MAX: u32 = 64 << 20;
@@ -56,21 +56,21 @@ fn list<'a>(
         let need = |holds, key, advice: &str| {
             Table::default().need(holds, key, advice).map_err(|mistake| mistake.of(kind, name))
         };
-        let advice = "remove it; a cluster takes MqttRule, MqttSink, MqttBridge, MqttSchema, \
-                      MqttExtension and MqttStream";
+        let advice = "remove it; in a cluster use MqttRule, MqttSink, MqttBridge, MqttSchema, \
+            MqttExtension and MqttStream";
         need(is_alone, "its table", advice)?;
-        need(names.insert(name), "name", "give each its own name")?;
-        let advice = format!("give at most {INTEGRATIONS_MAX} of this kind");
+        need(names.insert(name), "name", "must be unique")?;
+        let advice = format!("specify at most {INTEGRATIONS_MAX} of this kind");
         need(names.len() <= INTEGRATIONS_MAX, "its table", &advice)?;
     }
     Ok(())
 }
 
 impl RuleSpec {
-    /// Checks everything but the query, the templates and the references.
+    /// Validates everything except the query, templates and references.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
         self.check().map_err(|mistake| mistake.of("rule", &self.name))
     }
@@ -83,7 +83,7 @@ impl RuleSpec {
             "sql",
             "write a query, such as SELECT * FROM \"a/#\"",
         )?;
-        let advice = format!("give 1 to {ACTIONS_MAX} of republish, sink and bridge");
+        let advice = format!("specify 1 to {ACTIONS_MAX} republish, sink or bridge actions");
         table.need((1..=ACTIONS_MAX).contains(&self.actions.len()), "actions", &advice)?;
         for (index, action) in self.actions.iter().enumerate() {
             if let ActionSpec::Sink(sink) = action {
@@ -96,10 +96,10 @@ impl RuleSpec {
 }
 
 impl SinkSpec {
-    /// Checks every key.
+    /// Validates every key.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
         self.check().map_err(|mistake| mistake.of("sink", &self.name))
     }
@@ -118,7 +118,7 @@ impl SinkSpec {
             60_000,
         )?;
         let Some((kind, target)) = self.kind().zip(self.target()) else {
-            let advice = "give exactly one of postgresql, mysql, redis, kafka and http";
+            let advice = "set exactly one of postgresql, mysql, redis, kafka and http";
             return Err(Mistake::new("its target", advice));
         };
         let table = table.inner(kind.name());
@@ -148,7 +148,7 @@ impl Table {
         self.need(
             wildcards(topic) == Some(0),
             key,
-            "give a topic of 1 to 1024 bytes without + and #",
+            "must be a topic of 1 to 1024 bytes without + or #",
         )
     }
 
@@ -156,7 +156,7 @@ impl Table {
         self.need(queue.bytes_max >= 1_024, "queue.bytes_max", "use at least 1024")?;
         self.range("queue.messages_max", Some(queue.messages_max), 1, QUEUED_MESSAGES_MAX)?;
         self.topic("dead_letter_topic", dead_letter_topic)?;
-        let advice = "give a topic that doesn't start with $";
+        let advice = "must not start with $";
         self.need(!dead_letter_topic.starts_with('$'), "dead_letter_topic", advice)
     }
 
@@ -167,13 +167,13 @@ impl Table {
         form: &str,
     ) -> Checked {
         let holds = (1..=ADDRESSES_MAX).contains(&all.len()) && all.iter().all(|a| is_valid(a));
-        self.need(holds, "address", &format!("give 1 to {ADDRESSES_MAX} addresses, each {form}"))
+        self.need(holds, "address", &format!("specify 1 to {ADDRESSES_MAX} addresses, each {form}"))
     }
 
     fn kafka(&self, kafka: &KafkaSink) -> Checked {
         self.addresses(&kafka.addresses, is_host, "host or host:port")?;
         let is_pair = kafka.username.is_some() == kafka.password.is_some();
-        self.need(is_pair, "username", "give both username and password, or neither")?;
+        self.need(is_pair, "username", "set both username and password, or neither")?;
         self.range("request_bytes_max", kafka.request_bytes_max, 1_024, BATCH_BYTES_MAX)?;
         self.tls(&kafka.tls)
     }
@@ -184,8 +184,8 @@ impl Table {
         self.need(!http.url.contains('#'), "url", "remove the fragment")?;
         self.url("url", Some(&http.url), &http.tls)?;
         let has_user = http.username.is_some();
-        self.need(has_user || http.password.is_none(), "username", "name the password's user")?;
-        let advice = "give either a token or a user";
+        self.need(has_user || http.password.is_none(), "username", "is required with a password")?;
+        let advice = "set either a token or a username";
         self.need(!has_user || http.bearer_token.is_none(), "bearer_token", advice)?;
         self.header_names(http.headers.keys())?;
         self.tls(&http.tls)

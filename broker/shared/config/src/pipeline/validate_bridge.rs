@@ -1,4 +1,4 @@
-//! Checks `[[bridge]]`. Pure.
+//! Validation of `[[bridge]]`. Pure.
 
 use super::{BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Notifications};
 use crate::listener::ProtocolVersion;
@@ -12,10 +12,10 @@ const DAY_MILLISECONDS: u32 = 86_400_000;
 const YEAR_SECONDS: u32 = 365 * 86_400;
 
 impl BridgeSpec {
-    /// Checks every key.
+    /// Validates every key.
     ///
     /// # Errors
-    /// The first key that must change.
+    /// Returns the first invalid key.
     pub fn validate(&self) -> Result<(), EntryError> {
         self.check().map_err(|mistake| mistake.of("bridge", &self.name))
     }
@@ -32,7 +32,8 @@ impl BridgeSpec {
             table.topic("notification_topic", topic)?;
         }
         if let Some(will) = &self.will {
-            let advice = "keep notifications local, or remove the will: a connection has only one";
+            let advice =
+                "keep notifications local, or remove the will: a connection has only one will";
             table.need(self.notifications != Notifications::Both, "will", advice)?;
             table.topic("will.topic", &will.topic)?;
             table.range("will.qos", Some(will.qos), 0, 2)?;
@@ -41,7 +42,7 @@ impl BridgeSpec {
         table.need(
             self.topics.len() <= TOPICS_MAX,
             "topics",
-            &format!("give at most {TOPICS_MAX}"),
+            &format!("must have at most {TOPICS_MAX} entries"),
         )?;
         let mut topics = self.topics.iter().enumerate();
         topics.try_for_each(|(index, topic)| table.item("topics", index).mapping(topic))
@@ -69,7 +70,7 @@ impl Table {
             && remote.username.is_none()
             && remote.protocol() != ProtocolVersion::V5
             && remote.profile != BridgeProfile::AzureIotHub;
-        self.need(!lacks_user, "username", "name the password's user; MQTT 3 requires one")?;
+        self.need(!lacks_user, "username", "is required with a password in MQTT 3")?;
         self.range("keep_alive_seconds", Some(remote.keep_alive_seconds), 1, 65_535)?;
         self.range("packet_bytes_max", remote.packet_bytes_max, 1, PACKET_BYTES_MAX)?;
         self.range("inflight_max", remote.inflight_max, 1, 65_535)?;
@@ -85,7 +86,7 @@ impl Table {
                 Cause::TlsDisabled,
             );
         }
-        // Whoever names a certificate expects encryption.
+        // Configuring a certificate implies that encryption is expected.
         let files = [&remote.tls.ca_file, &remote.tls.certificate_file, &remote.ca_dir];
         let is_plain = remote.tls.mode == TlsMode::Disable || files.iter().all(|f| f.is_none());
         self.need(is_plain, "address", "use mqtts:// or wss://, or remove the certificates")
@@ -112,7 +113,7 @@ impl Table {
         }
         if is_azure {
             self.need(remote.protocol() == ProtocolVersion::V311, "protocol", "use 3.1.1")?;
-            self.need(remote.client_id.is_some(), "client_id", "give the device's identifier")?;
+            self.need(remote.client_id.is_some(), "client_id", "specify the device ID")?;
         }
         Ok(())
     }
@@ -124,7 +125,7 @@ impl Table {
         } else {
             wildcards(&topic.filter).is_some()
         };
-        let advice = "give a topic filter in which + and # are whole levels, and # is the last";
+        let advice = "must be a topic filter in which + and # are whole levels, and # is the last";
         self.need(is_valid, "filter", advice)?;
         for (key, prefix, whole) in [
             ("local_prefix", &topic.local_prefix, topic.local_filter()),

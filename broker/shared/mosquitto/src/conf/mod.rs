@@ -1,8 +1,8 @@
-//! Text -> lines: what stands where, includes followed. Pure.
+//! Splits `mosquitto.conf` into directive lines and resolves includes. Pure.
 //!
-//! As Mosquitto reads it: a line that begins with `#` is a comment (here blanks may stand before it);
-//! the directive ends at the first space (a tab is no space); the value is the rest of the line;
-//! `include_dir` counts in the main file only and takes the folder's `*.conf` files in order.
+//! As in Mosquitto, `#` starts a comment line (Dunlin allows leading whitespace), the directive
+//! ends at the first space (not a tab), and the value is the rest of the line. `include_dir` is
+//! valid only in the main file, and reads the directory's `*.conf` files in order.
 
 mod order;
 
@@ -15,44 +15,44 @@ pub use order::include_order;
 
 /// Longest line, in bytes; Mosquitto's longest value is 65,535 bytes.
 pub const LINE_BYTES_MAX: usize = 66_000;
-/// Most files that one configuration includes.
+/// The maximum number of files in a configuration.
 pub const FILES_MAX: usize = 1_000;
-/// Most lines that mean something, in all files together.
+/// The maximum number of directive lines across all files.
 pub const LINES_MAX: usize = 100_000;
 
-/// What this crate asks of the system. Reasons are told to people, after the path.
+/// File and network look-ups, provided by the caller. Errors are shown after the path.
 pub trait Source {
-    /// The text of a file, from its bytes by [`decode`](broker_config::text::decode).
+    /// Reads a file and decodes it with [`decode`](broker_config::text::decode).
     ///
     /// # Errors
-    /// Why it can't be read.
+    /// The file cannot be read.
     fn read(&mut self, path: &str) -> Result<String, String>;
 
-    /// The names of a folder's files, in any order.
+    /// Lists the file names in a directory, in any order.
     ///
     /// # Errors
-    /// Why it can't be read.
+    /// The directory cannot be read.
     fn list(&mut self, folder: &str) -> Result<Vec<String>, String>;
 
-    /// An address that a host name stands for.
+    /// Resolves a hostname to one address.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Resolution fails.
     fn resolve(&mut self, host: &str) -> Result<std::net::IpAddr, String>;
 
-    /// The addresses of a network interface. A source without a machine has no interfaces.
+    /// The addresses of a network interface. By default there are no interfaces.
     ///
     /// # Errors
-    /// Why they are not known.
+    /// The addresses cannot be determined.
     fn interface(&mut self, _name: &str) -> Result<Vec<std::net::IpAddr>, String> {
         Ok(Vec::new())
     }
 }
 
-/// A line of a file.
+/// A file name and line number.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// The file, as it was named.
+    /// The file path, as specified.
     pub file: Arc<str>,
     /// The line, from 1.
     pub line: u32,
@@ -64,21 +64,20 @@ impl fmt::Display for Position {
     }
 }
 
-/// A line that says something.
+/// A line that contains a directive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
-    /// Where it stands.
+    /// The line's position.
     pub at: Position,
-    /// Which file of the configuration, from 0 for the main one; a listener or a bridge that a file
-    /// begins ends with it.
+    /// The file's index, 0 for the main file. Listener and bridge sections end with their file.
     pub file: usize,
     /// The directive.
     pub name: String,
-    /// What follows, without blanks around it; empty when nothing does.
+    /// The trimmed value, which may be empty.
     pub value: String,
 }
 
-/// Reads the main file and what it includes. Every fault is told, with the lines that are well.
+/// Reads the main file and its includes. Returns the valid lines and all errors.
 pub fn read(path: &str, source: &mut dyn Source) -> (Vec<Line>, Faults) {
     let mut reader = Reader { source, lines: Vec::new(), faults: Vec::new(), files: 0 };
     reader.file(path, None);
@@ -93,7 +92,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// `included`: the line that asks for it; `None` for the main file.
+    /// `included` is the position of the `include_dir` line; `None` for the main file.
     fn file(&mut self, path: &str, included: Option<&Position>) {
         let number = self.files;
         self.files += 1;

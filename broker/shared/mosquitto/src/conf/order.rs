@@ -1,11 +1,11 @@
-//! In which order the files of a folder are read. Pure.
+//! The order in which `include_dir` reads files. Pure.
 
 use std::cmp::Ordering;
 
 const SUFFIX: &str = ".conf";
 
-/// Of these names those of configuration files, in Mosquitto's order: by letter, and of one letter
-/// the upper case first: `00.conf`, `A.conf`, `a.conf`, `B.conf`.
+/// Selects the `.conf` files and sorts them like Mosquitto, alphabetically with upper case first:
+/// `00.conf`, `A.conf`, `a.conf`, `B.conf`.
 pub fn include_order(mut names: Vec<String>) -> Vec<String> {
     names.retain(|name| name.len() > SUFFIX.len() && name.ends_with(SUFFIX));
     names.sort_by(|a, b| compare(a.as_bytes(), b.as_bytes()));

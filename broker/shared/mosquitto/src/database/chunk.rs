@@ -1,4 +1,4 @@
-//! The chunks of versions 3 to 6, field by field. Pure.
+//! Chunk parser for `mosquitto.db` versions 3 to 6. Pure.
 
 use broker_core::types::Millis;
 
@@ -23,7 +23,7 @@ pub(super) struct MessageChunk<'a> {
     pub(super) expires_at: Option<Millis>,
     pub(super) topic: &'a [u8],
     pub(super) payload: &'a [u8],
-    /// As in a PUBLISH, with their length; or empty.
+    /// Length-prefixed as in a PUBLISH, or empty.
     pub(super) properties: &'a [u8],
     pub(super) qos: u8,
     pub(super) retain: bool,
@@ -51,7 +51,7 @@ pub(super) struct DeliveryChunk<'a> {
     pub(super) properties: &'a [u8],
 }
 
-/// The unread bytes. Every method gives `None` if they don't hold its value.
+/// A cursor over unread bytes. Methods return `None` on truncated or invalid input.
 pub(super) struct Fields<'a>(pub(super) &'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -82,18 +82,18 @@ impl<'a> Fields<'a> {
         Some((seconds > 0).then(|| Millis(seconds.saturating_mul(1_000))))
     }
 
-    /// No text of MQTT has U+0000.
+    /// Rejects U+0000, which MQTT strings must not contain.
     fn text(&mut self, length: u16) -> Option<&'a str> {
         std::str::from_utf8(self.take(length.into())?).ok().filter(|text| !text.contains('\0'))
     }
 
-    /// A text behind its length.
+    /// Reads a length-prefixed string.
     fn string(&mut self) -> Option<&'a str> {
         let length = self.u16()?;
         self.text(length)
     }
 
-    /// Bytes behind their length in four bytes.
+    /// Reads bytes with a four-byte length prefix.
     fn block(&mut self) -> Option<&'a [u8]> {
         let length = self.u32()?;
         self.take(length as usize)

@@ -1,5 +1,5 @@
-//! The file holds properties as MQTT 5.0 sends them, so the codec reads and writes them as part of a
-//! PUBLISH. Pure.
+//! Converts stored messages. Their properties are in MQTT 5.0 wire format, so the codec handles
+//! them as part of a PUBLISH. Pure.
 
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::codec::{DecodeLimits, Decoded, Packet, Sender, decode};
@@ -14,13 +14,13 @@ pub(super) fn bare<'a>(topic: &'a str, payload: &'a [u8]) -> Publish<'a> {
     Publish { dup: false, qos, retain: false, topic, packet_id: None, properties, payload }
 }
 
-/// Checks a topic and properties, and gives them to `take` as a PUBLISH without payload.
+/// Validates a topic and properties, and passes them to `take` as an empty PUBLISH.
 fn decoded<T>(
     topic: &str,
     properties: &[u8],
     take: impl FnOnce(Publish<'_>) -> Option<T>,
 ) -> Option<T> {
-    // The payload of MQTT 3.1.1 begins at the place of the properties of 5.0.
+    // An MQTT 3.1.1 payload starts at the same offset as MQTT 5.0 properties.
     let properties = if properties.is_empty() { &[0] } else { properties };
     let mut frame = Vec::new();
     bare(topic, properties).encode(ProtocolVersion::V311, &mut frame).ok()?;
@@ -36,7 +36,7 @@ fn decoded<T>(
     }
 }
 
-/// `None` if no PUBLISH could carry the chunk.
+/// Returns `None` if the chunk does not form a valid PUBLISH.
 pub(super) fn message(chunk: &MessageChunk<'_>) -> Option<Message> {
     let topic = std::str::from_utf8(chunk.topic).ok().filter(|topic| !topic.is_empty())?;
     let (qos, retain, payload) = (QoS::from_u8(chunk.qos)?, chunk.retain, chunk.payload);
@@ -51,7 +51,7 @@ pub(super) fn subscription_ids(properties: &[u8]) -> Vec<SubscriptionId> {
         .unwrap_or_default()
 }
 
-/// Properties behind their length; nothing if there are none.
+/// Encodes length-prefixed properties; empty if there are none.
 pub(super) fn encoded(properties: PublishProperties<'_>) -> Vec<u8> {
     let mut frame = Vec::new();
     let publish = Publish { properties, ..bare("", &[]) };
@@ -60,7 +60,7 @@ pub(super) fn encoded(properties: PublishProperties<'_>) -> Vec<u8> {
     {
         return Vec::new();
     }
-    // The first byte, the Remaining Length and the topic's length stand before them.
+    // Skip the first byte, the Remaining Length and the topic length.
     let length_bytes = 1 + frame[1..].iter().take_while(|byte| **byte >= 0x80).count();
     frame.split_off(1 + length_bytes + 2)
 }

@@ -1,9 +1,9 @@
-//! `mosquitto.db`: retained messages, sessions, subscriptions and queues. Pure.
+//! Reads and writes `mosquitto.db`: retained messages, sessions, subscriptions and queues. Pure.
 //!
-//! The file of the SQLite plugin holds the same in tables, whose rows become chunks.
+//! The SQLite plugin stores the same data in tables, whose rows are converted to chunks.
 //!
-//! `mosquitto.db` is a header and a row of chunks, each with kind and length. It has neither a checksum nor
-//! an end mark. Numbers are big endian, except those of 64 bits: they are in the order of the machine.
+//! `mosquitto.db` is a header followed by chunks, each with a type and length. It has no checksum
+//! or end marker. Integers are big endian, except that 64-bit ones use host byte order.
 
 mod chunk;
 mod message;
@@ -22,12 +22,12 @@ pub use read::read_database;
 pub use write::write_database;
 
 const MAGIC: &[u8; 15] = b"\x00\xB5\x00mosquitto db";
-/// The oldest version that is read.
+/// The oldest supported version.
 const VERSION_MIN: u32 = 3;
-/// The version that is written, and the first that names the user of a session.
+/// The version that is written, and the first that stores a session's username.
 const VERSION: u32 = 6;
 
-/// Kinds of chunks.
+/// Chunk types.
 mod kind {
     pub(super) const CONFIGURATION: u32 = 1;
     pub(super) const MESSAGE: u32 = 2;
@@ -37,7 +37,7 @@ mod kind {
     pub(super) const CLIENT: u32 = 6;
 }
 
-/// States of a delivery.
+/// Delivery states.
 mod state {
     pub(super) const AWAITS_PUBACK: u8 = 3;
     pub(super) const AWAITS_PUBREC: u8 = 5;
@@ -49,16 +49,16 @@ mod state {
 /// The direction of a delivery from the broker to a client.
 const OUTBOUND: u8 = 1;
 
-/// The database that a configuration names.
+/// The database that a configuration specifies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DatabaseFile {
     /// `mosquitto.db`, or the file of the SQLite plugin.
     pub path: PathBuf,
-    /// The sessions in it that are queues of bridges.
+    /// The sessions in the database that are bridge queues.
     pub bridges: Vec<BridgeSession>,
 }
 
-/// The session in which Mosquitto keeps the queue of one of its own bridges.
+/// The session in which Mosquitto stores a bridge's queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BridgeSession {
     /// The bridge's name in the translation.
@@ -70,14 +70,14 @@ pub struct BridgeSession {
 /// The Client Identifier of a [`BridgeSession`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SessionName {
-    /// This one.
+    /// An exact client ID.
     Whole(String),
-    /// `local.HOST.` and then this. A new container has another host name, so any counts.
+    /// The suffix after `local.HOST.`. Any host matches, since container hostnames change.
     AfterHost(String),
 }
 
 impl SessionName {
-    /// How many bytes of `client_id` it names; `None` if it is another one.
+    /// The number of bytes of `client_id` matched; `None` if it does not match.
     fn fit(&self, client_id: &str) -> Option<usize> {
         match self {
             Self::Whole(whole) => (whole == client_id).then_some(whole.len()),
@@ -94,53 +94,54 @@ impl SessionName {
 pub struct Database {
     /// Retained messages and sessions that have not expired.
     pub state: PlainState,
-    /// The messages that wait for the far side, by the bridge's name. No queue is empty.
+    /// Messages queued for remote brokers, by bridge name. No queue is empty.
     pub bridge_queues: BTreeMap<String, Vec<Message>>,
-    /// Whether the file names the users of sessions. Versions before 6 don't.
+    /// Whether the file stores session usernames, which versions before 6 do not.
     pub names_users: bool,
-    /// Whether Mosquitto wrote it as it stopped. Otherwise later messages are missing.
+    /// Whether Mosquitto wrote the file at shutdown. Otherwise later messages are missing.
     pub is_final: bool,
-    /// Sentences that count the entries which were left out.
+    /// Messages with the counts of skipped entries.
     pub left_out: Vec<String>,
 }
 
-/// A database can't be read.
+/// An error reading a database.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DatabaseError {
-    /// It is another kind of file.
+    /// The file is not a Mosquitto database.
     #[error(
-        "this is no mosquitto.db; take the file that persistence_location and persistence_file name"
+        "not a mosquitto.db file; use the file specified by persistence_location and persistence_file"
     )]
     Foreign,
-    /// Its layout is not known.
+    /// The format version is unsupported.
     #[error(
-        "this mosquitto.db has version {found}, and versions {VERSION_MIN} to {VERSION} can be read; start and \
-         stop Mosquitto 2.0 with an older file to convert it, or use a newer Dunlin for a newer one"
+        "this mosquitto.db has version {found}, but only versions {VERSION_MIN} to {VERSION} are \
+         supported; convert an older file by starting and stopping Mosquitto 2.0 with it, or \
+         upgrade Dunlin for a newer file"
     )]
     UnknownVersion {
         /// Its version.
         found: u32,
     },
-    /// It ends within a chunk, or a chunk makes no sense.
+    /// A chunk is truncated or invalid.
     #[error(
-        "this mosquitto.db is cut short or damaged at byte {offset}; stop Mosquitto and copy the file again"
+        "this mosquitto.db is truncated or damaged at byte {offset}; stop Mosquitto and copy the file again"
     )]
     Damaged {
-        /// Where the chunk begins.
+        /// The chunk's offset.
         offset: usize,
     },
-    /// A table of the SQLite plugin is missing, or its pages make no sense.
+    /// A table of the SQLite plugin is missing or corrupt.
     #[error(
-        "the table {table} of this SQLite file is missing or damaged; stop Mosquitto, and copy the file of \
-         its persistence plugin again, with the one that ends in -wal"
+        "the table {table} of this SQLite file is missing or damaged; stop Mosquitto and copy the \
+         persistence plugin's database again, together with its -wal file"
     )]
     DamagedTable {
         /// Its name.
         table: &'static str,
     },
-    /// The SQLite plugin's tables are not known.
+    /// The SQLite plugin's schema version is unsupported.
     #[error(
-        "this SQLite file has schema version {found}, and version 1 can be read; use a newer Dunlin"
+        "this SQLite file has schema version {found}, but only version 1 is supported; upgrade Dunlin"
     )]
     UnknownSchema {
         /// The major version.
@@ -148,7 +149,7 @@ pub enum DatabaseError {
     },
 }
 
-/// The file in which SQLite keeps the latest changes of a database.
+/// The path of an SQLite database's write-ahead log.
 #[must_use]
 pub fn log_path(database: &Path) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
@@ -156,7 +157,7 @@ pub fn log_path(database: &Path) -> PathBuf {
     path.into()
 }
 
-/// Whether a file begins as a `mosquitto.db` or an SQLite file does.
+/// Whether a file starts with the magic bytes of `mosquitto.db` or SQLite.
 #[must_use]
 pub fn is_database(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC) || bytes.starts_with(sqlite::MAGIC)

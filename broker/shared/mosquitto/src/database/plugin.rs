@@ -1,4 +1,4 @@
-//! The tables of Mosquitto's SQLite persistence plugin -> chunks. Pure.
+//! Converts the tables of Mosquitto's SQLite persistence plugin to chunks. Pure.
 
 use broker_core::codec::packet::PublishProperties;
 use broker_core::codec::{SubscriptionIds, UserProperties};
@@ -11,13 +11,13 @@ use super::read::Reader;
 use super::sqlite::{File, Row};
 use super::{DatabaseError, OUTBOUND};
 
-/// The major version of the tables that are read.
+/// The supported major schema version.
 const SCHEMA: i64 = 1;
 
-/// Gives a row to the reader; `None` if it makes no sense.
+/// Passes a row to the reader; `None` if the row is invalid.
 type Take = fn(&Row<'_>, &mut Reader<'_>) -> Option<()>;
 
-/// A row refers only to those of earlier tables.
+/// In dependency order: rows refer only to earlier tables.
 const TABLES: [(&str, Take); 5] = [
     ("base_msgs", message),
     ("clients", client),
@@ -109,7 +109,7 @@ fn from_hex(digits: &str) -> Option<Vec<u8>> {
 }
 
 fn client(row: &Row<'_>, reader: &mut Reader<'_>) -> Option<()> {
-    // The plugin writes it with a sign, so that "for ever" is -1.
+    // The plugin stores a signed value, so "never expires" is -1.
     let expiry_seconds = row.integer("session_expiry_interval") & i64::from(u32::MAX);
     reader.take(Chunk::Client(ClientChunk {
         client_id: row.text("client_id").filter(|client_id| !client_id.is_empty())?,

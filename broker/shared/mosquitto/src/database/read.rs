@@ -1,4 +1,4 @@
-//! Chunks -> retained messages and sessions. Pure.
+//! Builds retained messages and sessions from database chunks. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use super::{
     BridgeSession, Database, DatabaseError, MAGIC, VERSION, VERSION_MIN, plugin, sqlite, state,
 };
 
-/// Reads a `mosquitto.db` or the SQLite plugin's file as of `now`. An empty file holds nothing, as it does
-/// for Mosquitto. `log` is the content of [`log_path`](super::log_path), or empty.
+/// Reads a `mosquitto.db` or the SQLite plugin's file as of `now`. An empty file is an empty
+/// database, as in Mosquitto. `log` is the content of [`log_path`](super::log_path), or empty.
 ///
 /// # Errors
-/// The file is of another kind or version, cut short or damaged.
+/// The file has an unsupported type or version, or is truncated or corrupt.
 pub fn read_database(
     bytes: &[u8],
     log: &[u8],
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
 
     pub(super) fn take(&mut self, chunk: Chunk<'_>) {
         if self.add(chunk).is_none() {
-            self.leave_out("entries that are unknown, invalid or refer to nothing", 1);
+            self.leave_out("unknown, invalid or orphaned entries", 1);
         }
     }
 
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
     }
 
     fn delivery(&mut self, chunk: &DeliveryChunk<'_>) -> Option<()> {
-        // A bridge can't go on with Mosquitto's exchanges, so it sends those messages anew.
+        // A bridge cannot resume Mosquitto's in-flight exchanges, so it resends the messages.
         let state = self.bridge_of(chunk.client_id).map_or(chunk.state, |_| state::QUEUED);
         let session = &mut self.sessions.get_mut(chunk.client_id)?.state;
         let message = Arc::clone(self.messages.get(&chunk.message)?);
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
         let (retain, subscription_ids) = (chunk.retain, subscription_ids(chunk.properties));
         let delivery = DeliveryState { message, qos, retain, subscription_ids, share: None };
         match state {
-            _ if qos == QoS::AtMostOnce => self.leave_out("queued messages of QoS 0", 1),
+            _ if qos == QoS::AtMostOnce => self.leave_out("queued QoS 0 messages", 1),
             state::QUEUED if is_expired => self.leave_out("expired messages", 1),
             state::QUEUED => session.queue.push(delivery),
             sent => {
@@ -149,8 +149,8 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    /// Mosquitto routes a QoS 2 message at PUBREL, and this broker before PUBREC. So a message
-    /// between the two is routed here.
+    /// Routes a QoS 2 message that awaits PUBREL. Mosquitto routes at PUBREL but Dunlin before
+    /// PUBREC, so it would otherwise be lost.
     fn release(&mut self, publisher: &str, message: Arc<Message>) {
         let topic = message.topic();
         for (client_id, PlainSession { state, .. }) in &mut self.sessions {
@@ -199,14 +199,13 @@ impl<'a> Reader<'a> {
             subscriptions.sort_by(|one, other| one.filter.cmp(&other.filter));
             subscriptions.dedup_by(|one, other| one.filter == other.filter);
             let beyond = (in_flight.len() + queue.len()).saturating_sub(PlainSession::MESSAGES_MAX);
-            self.leave_out("messages behind the first 65,535 of a queue", beyond);
+            self.leave_out("messages beyond the first 65,535 of a queue", beyond);
             in_flight.truncate(PlainSession::MESSAGES_MAX);
             queue.truncate(PlainSession::MESSAGES_MAX - in_flight.len());
             self.database.state.sessions.push(session);
         }
         self.database.bridge_queues.retain(|_, messages| !messages.is_empty());
-        let left_out =
-            self.left_out.iter().map(|(kind, count)| format!("{kind} are left out: {count}"));
+        let left_out = self.left_out.iter().map(|(kind, count)| format!("skipped {kind}: {count}"));
         Database { left_out: left_out.collect(), ..self.database }
     }
 }
@@ -219,7 +218,7 @@ fn as_delivered(delivery: &DeliveryState) -> Option<Message> {
 }
 
 fn session(chunk: &ClientChunk<'_>, now: Millis) -> PlainSession {
-    // A client that was connected has no time yet.
+    // A client that was connected has no expiry time yet.
     let expires_at = chunk.expires_at.unwrap_or(match chunk.expiry_seconds {
         u32::MAX => Millis::NEVER,
         seconds => now.plus_seconds(seconds),

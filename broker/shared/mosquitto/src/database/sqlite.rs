@@ -11,13 +11,13 @@ use super::chunk::Fields;
 pub(super) const MAGIC: &[u8; 16] = b"SQLite format 3\0";
 /// The file's header, which precedes the content of page 1.
 const HEADER_BYTES: usize = 100;
-/// The page at which the table of all tables begins.
+/// The root page of the schema table.
 const SCHEMA_PAGE: u32 = 1;
 const INTERIOR_PAGE: u8 = 5;
 const LEAF_PAGE: u8 = 13;
-/// The fewest usable bytes of a page.
+/// The minimum usable size of a page.
 const USABLE_BYTES_MIN: usize = 480;
-/// A log begins with this number. With the lowest bit set, its checksums add big-endian words.
+/// The WAL magic number. If the lowest bit is set, checksums use big-endian words.
 const LOG_MAGIC: u32 = 0x377F_0682;
 const LOG_HEADER_BYTES: usize = 32;
 const FRAME_HEADER_BYTES: usize = 24;
@@ -43,7 +43,7 @@ impl<'a> Row<'a> {
         at.and_then(|at| self.values.get(at).copied()).unwrap_or(Value::Null)
     }
 
-    /// 0 for what is no integer.
+    /// Returns 0 for a non-integer value.
     pub(super) fn integer(&self, column: &str) -> i64 {
         if let Value::Integer(number) = self.value(column) { number } else { 0 }
     }
@@ -70,12 +70,12 @@ impl<'a> Row<'a> {
     }
 }
 
-/// A database. Every method gives `None` if the file is damaged.
+/// An SQLite database. Methods return `None` if the file is corrupt.
 pub(super) struct File<'a> {
     bytes: &'a [u8],
     page_bytes: usize,
     usable_bytes: usize,
-    /// The pages whose latest version is in the log.
+    /// The pages whose latest version is in the write-ahead log.
     logged: HashMap<u32, &'a [u8]>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> File<'a> {
         })
     }
 
-    /// Visits the rows in the order of their rowids. Gives whether the table exists.
+    /// Visits the rows in rowid order. Returns whether the table exists.
     pub(super) fn rows(&self, table: &str, mut visit: impl FnMut(&Row<'_>)) -> Option<bool> {
         let mut found = None;
         let schema = ["type", "name", "tbl_name", "rootpage", "sql"].map(String::from);
@@ -109,7 +109,7 @@ impl<'a> File<'a> {
         self.scan(root.try_into().ok()?, &columns?, &mut visit).map(|()| true)
     }
 
-    /// A page belongs to one place only, so a second visit is a loop.
+    /// Each page is referenced only once, so a second visit indicates a cycle.
     fn page(&self, number: u32, seen: &mut HashSet<u32>) -> Option<&'a [u8]> {
         let start = (number as usize).checked_sub(1)?.checked_mul(self.page_bytes)?;
         let page = self.logged.get(&number).copied().or_else(|| self.bytes.get(start..))?;
@@ -163,7 +163,7 @@ impl<'a> File<'a> {
     }
 }
 
-/// The names of the columns in a `CREATE TABLE` without quotes. Constraints follow them, and do no harm.
+/// The column names in an unquoted `CREATE TABLE`. Trailing constraints are harmless.
 fn columns(sql: &str) -> Option<Vec<String>> {
     let definitions = sql.split_once('(')?.1.split(',');
     definitions.map(|column| column.split_whitespace().next().map(str::to_owned)).collect()
@@ -206,7 +206,7 @@ fn values(record: &[u8]) -> Option<Vec<Value<'_>>> {
     Some(values)
 }
 
-/// The log's pages up to its last commit. As for SQLite, it ends at the first frame that is not valid.
+/// The WAL's pages up to its last commit. Stops at the first invalid frame, like SQLite.
 fn committed_pages(log: &[u8], page_bytes: usize) -> HashMap<u32, &[u8]> {
     let (mut pages, mut open) = (HashMap::new(), Vec::new());
     let Some((header, frames)) = log.split_at_checked(LOG_HEADER_BYTES) else { return pages };
@@ -229,7 +229,7 @@ fn committed_pages(log: &[u8], page_bytes: usize) -> HashMap<u32, &[u8]> {
             break;
         }
         open.push((word(head, 0), page));
-        // Only the last frame of a commit tells the size of the database.
+        // Only a commit frame contains the database size.
         if word(head, 4) > 0 {
             pages.extend(open.drain(..));
         }

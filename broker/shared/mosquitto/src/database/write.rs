@@ -1,4 +1,4 @@
-//! Retained messages and sessions -> chunks of version 6, for a little-endian machine of 64 bits. Pure.
+//! Writes `mosquitto.db` version 6 for a 64-bit little-endian machine. Pure.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use broker_core::types::{Millis, PacketId, QoS, SubscriptionId};
 use super::message::{bare, encoded};
 use super::{MAGIC, OUTBOUND, VERSION, kind, state};
 
-/// Writes a `mosquitto.db`. It names no publishers, so Mosquitto needs `check_retain_source false`.
+/// Writes a `mosquitto.db` without publishers, so Mosquitto needs `check_retain_source false`.
 #[must_use]
 pub fn write_database(state: &PlainState) -> Vec<u8> {
     let mut writer = Writer::default();
@@ -45,7 +45,7 @@ fn put(out: &mut Vec<u8>, kind: u32, fields: &[&[u8]]) {
     fields.iter().for_each(|field| out.extend_from_slice(field));
 }
 
-/// Every text has come in a packet, behind a length of two bytes.
+/// Every string came from an MQTT packet, so its length fits in two bytes.
 fn length(text: &str) -> [u8; 2] {
     (text.len() as u16).to_be_bytes()
 }
@@ -64,7 +64,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// The number of a message, which is written once.
+    /// Returns a message's ID, writing the message on first use.
     fn message(&mut self, message: &Arc<Message>) -> Option<u64> {
         if let Some(id) = self.ids.get(&Arc::as_ptr(message)) {
             return Some(*id);
@@ -148,7 +148,7 @@ impl Writer {
                 let Some(message) = self.message(message) else { return };
                 (message, *qos, *retain, subscription_ids.as_slice())
             }
-            // Only PUBREL is due. Mosquitto still wants a message, on a topic that the client may read.
+            // Only PUBREL remains, but Mosquitto needs a message that the client may read.
             None => {
                 let filter = session.subscriptions.first().map_or("-", |first| &first.filter);
                 let topic = filter.replace(['+', '#'], "-");

@@ -1,4 +1,4 @@
-//! The directives of `mosquitto.conf`: what each takes, where it may stand, what becomes of it. Pure.
+//! `mosquitto.conf` directives: their value types, scopes and support levels. Pure.
 
 mod table;
 
@@ -6,27 +6,27 @@ use broker_config::nearest;
 
 pub use table::DIRECTIVES;
 
-/// What a directive takes.
+/// The value type of a directive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// `true`, `false`, `1` or `0`; what follows it is ignored.
+    /// `true`, `false`, `1` or `0`. Trailing text is ignored.
     Bool,
-    /// A whole number of this range; what follows it is ignored.
+    /// An integer in this range. Trailing text is ignored.
     Integer(i64, i64),
     /// The rest of the line.
     Text,
-    /// One of these words; what follows it is ignored.
+    /// One of these words. Trailing text is ignored.
     Word(&'static [&'static str]),
-    /// As [`Shape::Text`], and it may stand several times.
+    /// Like [`Shape::Text`], but repeatable.
     Repeated,
-    /// Anything, also nothing.
+    /// Any value, or none.
     Any,
 }
 
-/// Where a directive may stand, and what it is about.
+/// The section in which a directive is valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Anywhere; about the whole broker.
+    /// Anywhere; applies to the whole broker.
     Global,
     /// After `listener`, or before the first one for the default listener.
     Listener,
@@ -38,20 +38,20 @@ pub enum Scope {
     Bridge,
 }
 
-/// What becomes of a directive.
+/// How Dunlin supports a directive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It does here what it does there.
+    /// Behaves as in Mosquitto.
     Applied,
-    /// It changes nothing that a client or an administrator could miss.
+    /// Ignored, with no effect that clients or administrators would notice.
     Harmless,
-    /// It is accepted and does nothing: this is told.
+    /// Ignored with a warning.
     Warned(&'static str),
-    /// As [`Fate::Warned`], unless it has this value, which is how the broker is anyhow.
+    /// Like [`Fate::Warned`], except for this value, which matches Dunlin's behaviour.
     WarnedUnless(&'static str, &'static str),
-    /// Ignoring it would make the broker less safe: it does not start.
+    /// Prevents startup, because ignoring it would weaken security.
     Refused(&'static str),
-    /// As [`Fate::Refused`], unless it has this value, which is how the broker is anyhow.
+    /// Like [`Fate::Refused`], except for this value, which matches Dunlin's behaviour.
     RefusedUnless(&'static str, &'static str),
 }
 
@@ -60,15 +60,15 @@ pub enum Fate {
 pub struct Directive {
     /// Its name.
     pub name: &'static str,
-    /// What it takes.
+    /// The value type.
     pub shape: Shape,
-    /// Where it may stand.
+    /// The section in which it is valid.
     pub scope: Scope,
-    /// What becomes of it.
+    /// The support level.
     pub fate: Fate,
 }
 
-/// The options of a plugin: the rest of the name is the plugin's own.
+/// Prefixes of plugin options. The plugin defines the rest of the name.
 const PLUGIN_OPTIONS: [&str; 2] = ["plugin_opt_", "auth_opt_"];
 
 /// The directive with this name.
@@ -84,16 +84,16 @@ fn find_exactly(name: &str) -> Option<&'static Directive> {
     DIRECTIVES.get(at)
 }
 
-/// What a plugin calls the option: `config_file` for `plugin_opt_config_file`.
+/// Strips the plugin option prefix: `config_file` for `plugin_opt_config_file`.
 pub(crate) fn plugin_option(name: &str) -> Option<&str> {
     let option = PLUGIN_OPTIONS.iter().find_map(|prefix| name.strip_prefix(prefix))?;
     (!option.is_empty() && option != "*").then_some(option)
 }
 
-/// Longest unknown name that another one is looked for, in bytes; the longest known has 30.
+/// The longest unknown name that gets a suggestion. The longest directive has 30 bytes.
 const UNKNOWN_BYTES_MAX: usize = 64;
 
-/// The known name that is nearest to an unknown one.
+/// Suggests the directive most similar to an unknown name.
 pub(crate) fn nearest_name(name: &str) -> Option<&'static str> {
     if name.len() > UNKNOWN_BYTES_MAX {
         return None;

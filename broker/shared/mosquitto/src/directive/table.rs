@@ -1,4 +1,4 @@
-//! Every directive of Mosquitto 2.0 and 2.1, and this broker's own `console_*`, sorted by name. Pure data.
+//! The table of all Mosquitto 2.0 and 2.1 directives and Dunlin's `console_*`. Pure data.
 
 use super::Scope::{Bridge, Global, Listener, Plugin, Security};
 use super::Shape::{Any, Bool, Integer, Repeated, Text, Word};
@@ -42,9 +42,10 @@ const fn bridge(name: &'static str, shape: Shape) -> Directive {
     applied(name, shape, Bridge)
 }
 
-const PSK: &str = "there is no TLS with pre-shared keys here: give the listener `certfile` and `keyfile`, and its \
-                   clients passwords (`password_file`) or certificates (`require_certificate true`)";
-const ENGINE: &str = "keys in an engine are not supported; give the key in a PEM file";
+const PSK: &str = "TLS with pre-shared keys is not supported: set `certfile` and `keyfile` on the \
+    listener, and authenticate clients with passwords (`password_file`) or certificates \
+    (`require_certificate true`)";
+const ENGINE: &str = "OpenSSL engine keys are not supported; provide the key in a PEM file";
 
 /// Sorted by name.
 #[rustfmt::skip]
@@ -69,8 +70,8 @@ pub const DIRECTIVES: &[Directive] = &[
     bridge("bridge_cafile", Text),
     bridge("bridge_capath", Text),
     bridge("bridge_certfile", Text),
-    warned("bridge_ciphers", Text, Bridge, "", "the cipher suites are those that rustls holds safe"),
-    warned("bridge_ciphers_tls1.3", Text, Bridge, "", "the cipher suites are those that rustls holds safe"),
+    warned("bridge_ciphers", Text, Bridge, "", "ignored; rustls's default cipher suites are used"),
+    warned("bridge_ciphers_tls1.3", Text, Bridge, "", "ignored; rustls's default cipher suites are used"),
     bridge("bridge_identity", Text),
     bridge("bridge_insecure", Bool),
     bridge("bridge_keyfile", Text),
@@ -91,8 +92,8 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("capath", Text, Listener),
     applied("certfile", Text, Listener),
     applied("check_retain_source", Bool, Global),
-    warned("ciphers", Text, Listener, "", "the cipher suites are those that rustls holds safe"),
-    warned("ciphers_tls1.3", Text, Listener, "", "the cipher suites are those that rustls holds safe"),
+    warned("ciphers", Text, Listener, "", "ignored; rustls's default cipher suites are used"),
+    warned("ciphers_tls1.3", Text, Listener, "", "ignored; rustls's default cipher suites are used"),
     bridge("cleansession", Bool),
     bridge("clientid", Text),
     applied("clientid_prefixes", Text, Global),
@@ -121,7 +122,7 @@ pub const DIRECTIVES: &[Directive] = &[
     bridge("local_cleansession", Bool),
     bridge("local_clientid", Text),
     harmless("local_password", Text, Bridge),
-    warned("local_username", Text, Bridge, "", "a bridge is no user here: its topic lines alone decide what crosses it"),
+    warned("local_username", Text, Bridge, "", "a bridge has no local user: only its topic lines limit what it forwards"),
     applied("log_dest", Repeated, Global),
     harmless("log_facility", Integer(0, 7), Global),
     harmless("log_timestamp", Bool, Global),
@@ -162,7 +163,7 @@ pub const DIRECTIVES: &[Directive] = &[
     applied("proxy_protocol_v2_require_tls", Bool, Listener),
     refused("psk_file", Text, Security, "", PSK),
     refused("psk_hint", Text, Listener, "", PSK),
-    warned("queue_qos0_messages", Bool, Global, "false", "messages of QoS 0 do not wait for clients that are away: publish with QoS 1 what must"),
+    warned("queue_qos0_messages", Bool, Global, "false", "QoS 0 messages are not queued for offline clients: publish with QoS 1 to queue them"),
     bridge("remote_clientid", Text),
     bridge("remote_password", Text),
     bridge("remote_username", Text),
@@ -175,7 +176,7 @@ pub const DIRECTIVES: &[Directive] = &[
     bridge("round_robin", Bool),
     harmless("set_tcp_nodelay", Bool, Global),
     applied("socket_domain", Word(&["ipv4", "ipv6"]), Listener),
-    warned("start_type", Word(&["automatic", "lazy", "once"]), Bridge, "automatic", "a bridge always connects, and connects again after a failure"),
+    warned("start_type", Word(&["automatic", "lazy", "once"]), Bridge, "automatic", "a bridge always connects, and reconnects after a failure"),
     harmless("store_clean_interval", Any, Global),
     applied("sys_interval", Integer(0, U16), Global),
     harmless("threshold", Integer(-INT, INT), Bridge),

@@ -1,4 +1,4 @@
-//! Translates one backend of mosquitto-go-auth to a source of identity. Pure.
+//! Translates a mosquitto-go-auth backend to an identity provider. Pure.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -34,11 +34,11 @@ impl Checks {
     }
 }
 
-/// The rights that a backend gives here.
+/// The permissions that a backend grants.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rights {
     None,
-    /// Those that its server names at the login, or allows one by one.
+    /// Permissions that its server returns at login, or grants per topic.
     Asked,
     /// Every topic, to its own users.
     OpenToItsUsers,
@@ -60,7 +60,7 @@ enum Database {
 }
 
 impl Backend {
-    /// `None` after a fault. Without `decides_rights`, the backend only checks passwords.
+    /// Returns `None` on error. Without `decides_rights`, the backend only checks passwords.
     pub(super) fn read(
         options: &mut Options<'_>,
         name: &str,
@@ -91,14 +91,14 @@ impl Backend {
             return None;
         }
         if let Err(error) = Source::try_from(own.source.clone()) {
-            let why = format!("{name} has an unusable {error}");
+            let why = format!("{name} has an invalid {error}");
             options.refuse("backends", &why);
             return None;
         }
         Some(own)
     }
 
-    /// Keeps the option that gives rights, if the backend is registered for its check.
+    /// Keeps an authorisation option if the backend is registered for its check.
     fn asked(&mut self, is_registered: bool, text: Option<&str>) -> Option<String> {
         let text = text.filter(|_| is_registered)?;
         self.rights = Rights::Asked;
@@ -134,7 +134,7 @@ impl Backend {
         let (mut address, mut database) =
             (options.address("redis", 6379), options.number("redis_db").unwrap_or(1));
         if cluster {
-            // The plugin reads the first name, and its manual gives the second.
+            // The plugin reads the first name, but its manual documents the second.
             let nodes = options.renamed("redis_cluster_addresses", "redis_addresses");
             (address, database) =
                 (nodes.unwrap_or_else(|| options.required("redis_cluster_addresses")).into(), 0);
@@ -232,7 +232,10 @@ impl Backend {
         let earlier = if options.is_set("jwt_remote") { "remote" } else { "local" };
         let mode = options.word("jwt_mode").unwrap_or(earlier);
         if !matches!(mode, "local" | "remote") {
-            options.refuse("jwt_mode", "use local or remote, or a jwt source in broker.toml");
+            options.refuse(
+                "jwt_mode",
+                "use local or remote, or a jwt identity provider in broker.toml",
+            );
             return None;
         }
         let has_username = options.word("jwt_userfield") == Some("Username");
@@ -249,7 +252,8 @@ impl Backend {
         }
         for name in ["jwt_skip_user_expiration", "jwt_skip_acl_expiration"] {
             if options.is_set(name) && source.secret.is_some() {
-                options.warn(name, "a token's expiry always ends its login; renew tokens in time");
+                options
+                    .warn(name, "token expiry is always enforced; renew tokens before they expire");
             }
         }
         match mode {
@@ -289,7 +293,7 @@ fn tls(mode: TlsMode) -> RemoteTls {
     RemoteTls { mode, ..RemoteTls::default() }
 }
 
-/// A database without its queries.
+/// The connection settings of a database, without queries.
 fn connection(options: &mut Options<'_>, database: Database, prefix: &str) -> SqlSource {
     use TlsMode::{Disable, Require, VerifyCa, VerifyFull};
     let name = |name: &str| format!("{prefix}_{name}");
@@ -307,7 +311,7 @@ fn connection(options: &mut Options<'_>, database: Database, prefix: &str) -> Sq
             let mode = mode.or(is_local(&address).then_some(Disable));
             if mode.is_none() {
                 let message =
-                    "it is absent, so verify-full applies; set disable for a server without TLS";
+                    "not set, so verify-full applies; set disable for a server without TLS";
                 options.warn(&name("sslmode"), message);
             }
             (address, mode.unwrap_or(VerifyFull))

@@ -1,7 +1,7 @@
-//! Translates the options of the plugin mosquitto-go-auth to sources and a policy. Pure.
+//! Translates mosquitto-go-auth options to identity providers and an access policy. Pure.
 //!
-//! The plugin admits a user, or allows a topic, if any backend does. So leaving a check out only
-//! takes rights away, and gets a warning. An option that restricts is honoured or refused.
+//! The plugin accepts a user or allows a topic if any backend does. Omitting a check can therefore
+//! only remove permissions, and is a warning. A restrictive option is either applied or an error.
 
 mod backend;
 mod options;
@@ -20,13 +20,13 @@ use options::Options;
 
 /// The plugin's default for both of its caches.
 const CACHE_SECONDS: u32 = 30;
-/// The longest time for which a source keeps an answer.
+/// The maximum time for which a provider caches a response.
 const CACHE_SECONDS_MAX: u32 = 86_400;
 
-/// The translation of one plugin. A backend with a fault has no source and gives no rights.
+/// The translation of one plugin. An invalid backend yields no provider or permissions.
 #[derive(Debug, Clone)]
 pub struct GoAuth {
-    /// The backends that check users, in the order in which they are asked.
+    /// The backends that authenticate users, in query order.
     pub sources: Vec<RawSource>,
     /// The password file and the ACL file.
     pub policy: PolicyPaths,
@@ -43,7 +43,7 @@ impl GoAuth {
         let is_usable = general_options(&mut options, names.len());
         let mut seen = std::collections::BTreeSet::new();
         names.retain(|name| seen.insert(*name));
-        // Mosquitto 2.0 asks no plugin about topics if it has an ACL file of its own.
+        // Mosquitto 2.0 skips plugin ACL checks if it has its own ACL file.
         let own_acl = security.acl_file.as_ref();
         let others = names.iter().filter(|name| is_usable && **name != "files");
         let backends: Vec<Backend> = others
@@ -67,8 +67,8 @@ impl GoAuth {
         if options.faults.is_empty() {
             options.warn_of_unread();
             if !has_rights {
-                let why = "no user would have any right, because a backend gives rights only to the \
-                           users that it admits; add acl_file";
+                let why = "no user would have any permissions, because a backend authorises only \
+                    the users that it authenticates; add acl_file";
                 options.refuse("backends", why);
             }
         }
@@ -76,17 +76,19 @@ impl GoAuth {
     }
 }
 
-/// Refuses the options that change whom the backends are asked about. Returns whether there is none.
+/// Rejects options that change the username sent to backends. Returns true if none is set.
 fn general_options(options: &mut Options<'_>, backends: usize) -> bool {
     if options.is_set("use_clientid_as_username") {
-        options
-            .refuse("use_clientid_as_username", "let the clients send a user name, and remove it");
+        options.refuse(
+            "use_clientid_as_username",
+            "make clients send a username, and remove this option",
+        );
     }
     // The plugin ignores prefixes unless each backend has one.
     if options.is_set("check_prefix")
         && options.list("prefixes").is_some_and(|prefixes| prefixes.len() == backends)
     {
-        let why = "every backend is asked about the whole user name; remove it if that is safe";
+        let why = "every backend receives the full username; remove this option if that is safe";
         options.refuse("check_prefix", why);
     }
     options.faults.is_empty()
@@ -99,7 +101,7 @@ struct Files<'a> {
     acl: Option<&'a str>,
     policy: GoAuthPolicy,
     is_open: bool,
-    /// Its users are records, unless a web service decides about their rights.
+    /// Its users are stored as records, unless a web service authorises them.
     source: Option<FileSource>,
 }
 
@@ -146,7 +148,7 @@ fn sources(options: &mut Options<'_>, files: Files<'_>, backends: Vec<Backend>) 
     for Backend { mut source, checks, rights } in backends {
         if !checks.user {
             if rights == Rights::Asked && !(asks_service && source.http.is_some()) {
-                let why = "gives no rights, because it is not registered to check users";
+                let why = "grants no permissions, because it is not registered to check users";
                 options.warn("backends", &format!("{} {why}", source.name));
             }
             continue;
@@ -156,14 +158,14 @@ fn sources(options: &mut Options<'_>, files: Files<'_>, backends: Vec<Backend>) 
             .extend((rights == Rights::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()));
         sources.push(source);
     }
-    // A token must not reach the other backends as a user name.
+    // A token must not reach the other backends as a username.
     sources.sort_by_key(|source| source.jwt.is_none());
     let cache_seconds = Some(cache_seconds(options));
     let complete = |source| RawSource { cache_seconds, continue_on_refusal: true, ..source };
     sources.into_iter().map(complete).collect()
 }
 
-/// One answer holds both the user and its rights, so the shorter time counts.
+/// One cached response covers authentication and ACLs, so the shorter time applies.
 fn cache_seconds(options: &mut Options<'_>) -> u32 {
     if !options.is_set("cache") {
         return 0;

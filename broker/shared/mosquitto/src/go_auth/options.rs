@@ -1,4 +1,4 @@
-//! The `auth_opt_*` lines of one plugin. Messages name options, never their values. Pure.
+//! Reads a plugin's `auth_opt_*` lines. Messages never include option values. Pure.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -10,7 +10,7 @@ use crate::fault::Fault;
 use crate::model::{Plugin, Setting};
 use crate::translate::Warning;
 
-/// Parts of the names of options that tune only the plugin's log, cache, connections or new hashes.
+/// Name fragments of options that only tune logging, caching, connections or new hashes.
 const TUNING: [&str; 13] = [
     "log_",
     "cache",
@@ -40,7 +40,7 @@ impl<'a> Options<'a> {
         Self { plugin, read: BTreeSet::new(), warnings: Vec::new(), faults: Vec::new() }
     }
 
-    /// The last line of an option counts.
+    /// If an option is repeated, the last line wins.
     fn setting(&self, name: &str) -> Option<&'a Setting> {
         self.plugin.options.iter().rfind(|(key, _)| key == name).map(|(_, setting)| setting)
     }
@@ -61,7 +61,7 @@ impl<'a> Options<'a> {
 
     pub(super) fn required(&mut self, name: &str) -> &'a str {
         self.text(name).unwrap_or_else(|| {
-            self.refuse(name, "it is missing; add it after the plugin's line");
+            self.refuse(name, "it is missing; add it after the plugin line");
             ""
         })
     }
@@ -82,7 +82,7 @@ impl<'a> Options<'a> {
     pub(super) fn number<T: FromStr>(&mut self, name: &str) -> Option<T> {
         let number = self.word(name)?.parse().ok();
         if number.is_none() {
-            self.refuse(name, "it is no whole number or out of range; correct it");
+            self.refuse(name, "it is not an integer or is out of range; correct it");
         }
         number
     }
@@ -127,7 +127,7 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn warn_of_open_topics(&mut self, missing: &str) {
-        self.warn(missing, "it is absent, so users may use every topic, as with go-auth");
+        self.warn(missing, "not set, so users may use every topic, as with go-auth");
     }
 
     pub(super) fn refuse(&mut self, name: &str, why: &str) {

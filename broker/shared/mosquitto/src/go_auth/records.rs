@@ -1,7 +1,7 @@
-//! Turns the password file and the ACL file of a broker with mosquitto-go-auth into records. Pure.
+//! Converts mosquitto-go-auth's password and ACL files to records. Pure.
 //!
-//! The users of sources have no records. Groups bring the ACL file to them: one for all, and one
-//! for each `user` line.
+//! External users have no records, so groups apply the ACL file to them: one for all users, and one
+//! per `user` line.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::policy::{
 };
 use crate::translate::Warning;
 
-/// The denials that hold for everybody. The plugin asks them before a user's own lines.
+/// The role with global deny rules, which the plugin evaluates before per-user rules.
 const DENIALS_ROLE: &str = "mosquitto:denials";
 
 pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ReadPolicy, Faults> {
@@ -91,13 +91,13 @@ fn drop_unlisted(acl: &mut AclFile, passwords: Named<'_>) {
         let is_listed = listed.contains(user.as_str());
         acl.warnings.extend((!is_listed).then(|| Warning {
             at: Some(Position { file: passwords.path.into(), line: 1 }),
-            message: format!("user {user:?} is missing, so its lines in the ACL file are left out"),
+            message: format!("user {user:?} is missing, so its lines in the ACL file are ignored"),
         }));
         is_listed
     });
 }
 
-/// The general denials, then the user's own lines, then the patterns.
+/// Global deny rules, then the user's own rules, then the patterns.
 fn assigned(user: Option<&str>) -> Vec<RoleAssignment> {
     let mut roles = vec![RoleAssignment::with_priority(DENIALS_ROLE, 2)];
     roles.extend(user.map(|user| RoleAssignment::with_priority(format!("{OWN_ROLE}{user}"), 1)));

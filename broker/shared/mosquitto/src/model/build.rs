@@ -1,4 +1,4 @@
-//! Lines -> [`MosquittoConfig`]: each line checked, and put where it belongs. Pure.
+//! Validates directive lines and builds a [`MosquittoConfig`]. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::directive::{Directive, Fate, Scope, Shape, find, nearest_name, plugin
 use crate::fault::{Fault, Faults};
 use crate::translate::Warning;
 
-/// Where the only listener of a configuration without one is.
+/// The bind address if no listener is configured.
 const LOOPBACK: &str = "127.0.0.1";
 
 /// Directives that Mosquitto 2.1 refuses before the first listener.
@@ -26,7 +26,7 @@ const AFTER_LISTENER: [&str; 9] = [
     "websockets_origin",
 ];
 
-/// A configuration, and what is to be told of it.
+/// A configuration with its errors and warnings.
 #[derive(Debug, Default)]
 pub(crate) struct Built {
     pub(crate) config: MosquittoConfig,
@@ -35,7 +35,7 @@ pub(crate) struct Built {
 }
 
 impl MosquittoConfig {
-    /// Checks the lines and puts them together. Every fault is told.
+    /// Validates the lines and builds the configuration, collecting all errors.
     pub(crate) fn build(lines: &[Line]) -> Built {
         let per_listener = lines.iter().any(|line| {
             line.name == "per_listener_settings"
@@ -43,7 +43,7 @@ impl MosquittoConfig {
         });
         let mut builder = Builder::default();
         builder.built.config.per_listener = per_listener;
-        // The default listener; it goes again if nothing is said of it.
+        // The default listener, removed later if it is not configured.
         builder.built.config.listeners.push(Listener::default());
         for line in lines {
             builder.line(line);
@@ -52,7 +52,7 @@ impl MosquittoConfig {
     }
 }
 
-/// What a file's lines are about; a file begins with the default listener.
+/// The current sections of a file. Each file starts in the default listener.
 #[derive(Debug, Clone, Copy, Default)]
 struct Current {
     listener: usize,
@@ -94,7 +94,7 @@ impl Builder {
         }
     }
 
-    /// Whether the line is one that the broker may start with.
+    /// Whether the broker may start with this line.
     fn accept(&mut self, line: &Line, directive: &Directive, value: &str) -> bool {
         let (at, name) = (line.at.clone(), line.name.clone());
         match directive.fate {
@@ -126,8 +126,7 @@ impl Builder {
                 at: line.at.clone(),
                 name: "listener",
                 value: value.to_owned(),
-                expected: "a port, and after it an address if only that one is to be bound,"
-                    .to_owned(),
+                expected: "a port, optionally followed by a bind address".to_owned(),
             });
         };
         if port == 0 && host.is_none() {
@@ -190,8 +189,8 @@ impl Builder {
         let config = &mut self.built.config;
         let has_listener = current.listener > 0 || config.listeners[0].port > 0;
         if !has_listener && AFTER_LISTENER.contains(&directive.name) {
-            let advice = "it applies to no `listener` line here, and Mosquitto 2.1 refuses that; move \
-                          it after one";
+            let advice = "it does not follow a `listener` line, which Mosquitto 2.1 rejects; move \
+                it after one";
             let (at, message) = (Some(line.at.clone()), format!("{}: {advice}", line.name));
             self.built.warnings.push(Warning { at, message });
         }
@@ -200,7 +199,7 @@ impl Builder {
         let settings = match directive.scope {
             Scope::Global => &mut config.global,
             Scope::Security if !config.per_listener => &mut config.global,
-            // These two make the default listener, wherever they stand.
+            // These two always configure the default listener.
             Scope::Listener if matches!(directive.name, "port" | "bind_address") => {
                 self.current(line.file).listener = 0;
                 return self.default_listener(directive, setting);
@@ -259,9 +258,8 @@ impl Builder {
     }
 }
 
-/// Whether a setting in front of the first `listener` line makes the default listener, as observed
-/// with 2.0.11: what says no more than the default does not, so that a file may begin with
-/// `protocol mqtt`.
+/// Whether a setting before the first `listener` line creates the default listener. In 2.0.11 a
+/// default value does not, so a file may start with `protocol mqtt`.
 fn makes_default_listener(name: &str, value: &str) -> bool {
     match name {
         "protocol" => value != "mqtt",

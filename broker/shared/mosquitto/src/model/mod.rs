@@ -1,4 +1,4 @@
-//! What a configuration says: listeners with their settings, plugins, bridges, and the rest. Pure.
+//! The parsed Mosquitto configuration: global settings, listeners, plugins and bridges. Pure.
 
 mod build;
 mod security;
@@ -13,21 +13,19 @@ pub use settings::{Setting, Settings};
 
 pub(crate) use build::Built;
 
-/// Port of a listener that names none.
+/// The default listener port.
 const PORT_DEFAULT: u16 = 1_883;
 
-/// A configuration, line by line correct. Made by `MosquittoConfig::build`.
+/// A configuration whose lines are individually valid. Created by `MosquittoConfig::build`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MosquittoConfig {
-    /// What holds for the whole broker.
+    /// Broker-wide settings.
     pub global: Settings,
-    /// Where clients connect, at least one, in the order of the file; the default listener comes
-    /// first if it is used.
+    /// One or more listeners in file order, starting with the default listener if it is used.
     pub listeners: Vec<Listener>,
-    /// Neither `listener` nor `port` nor `bind_address` is there: only this machine connects, and
-    /// anonymous clients may.
+    /// No `listener`, `port` or `bind_address` is set: loopback only, with anonymous access.
     pub is_local: bool,
-    /// Extensions.
+    /// The loaded plugins.
     pub plugins: Vec<Plugin>,
     /// Connections to other brokers.
     pub bridges: Vec<Bridge>,
@@ -35,29 +33,29 @@ pub struct MosquittoConfig {
     pub per_listener: bool,
 }
 
-/// A place where clients connect.
+/// A `listener` section.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listener {
-    /// The line that begins it; `None` for the default listener.
+    /// The section's first line; `None` for the default listener.
     pub at: Option<Position>,
     /// TCP port; 0 with a path in `host` for a Unix socket.
     pub port: u16,
     /// The address, host name or socket path to bind; `None`: every address.
     pub host: Option<String>,
-    /// What is said of it.
+    /// The section's settings.
     pub settings: Settings,
 }
 
-/// An extension of Mosquitto.
+/// A Mosquitto plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plugin {
     /// The line that loads it.
     pub at: Position,
-    /// What `plugin_load` calls it.
+    /// The name assigned by `plugin_load`.
     pub name: Option<String>,
     /// Its file.
     pub path: String,
-    /// Its options, by the plugin's own names.
+    /// Its options, without the directive prefix.
     pub options: Vec<(String, Setting)>,
     /// Whether it is used by all listeners; else by those in `listeners`.
     pub is_global: bool,
@@ -66,7 +64,7 @@ pub struct Plugin {
 }
 
 impl Plugin {
-    /// Its file's name without folder and suffix.
+    /// The file name without directory and extension.
     pub fn file_stem(&self) -> &str {
         let file = self.path.rsplit('/').next().unwrap_or_default();
         file.split('.').next().unwrap_or_default()
@@ -85,10 +83,10 @@ impl Plugin {
 /// A connection to another broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bridge {
-    /// The line that begins it.
+    /// The section's first line.
     pub at: Position,
     /// Its name.
     pub name: String,
-    /// What is said of it.
+    /// The section's settings.
     pub settings: Settings,
 }

@@ -1,27 +1,27 @@
-//! Who may come in at a listener, and which files say what they may do. Pure.
+//! Per-listener authentication and access control settings. Pure.
 
 use super::{MosquittoConfig, Plugin, Setting, Settings};
 
-/// What decides over the clients of one listener.
+/// The authentication and access control settings of a listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Security {
-    /// Names and passwords.
+    /// The password file.
     pub password_file: Option<Setting>,
-    /// Who may do what.
+    /// The ACL file.
     pub acl_file: Option<Setting>,
-    /// Names, passwords, and who may do what, in one document.
+    /// The dynamic-security document, which contains users and ACLs.
     pub dynamic_security: Option<Setting>,
     /// The index of mosquitto-go-auth among the plugins.
     pub go_auth: Option<usize>,
-    /// Whether a client's name is in its certificate.
+    /// Whether the username comes from the client certificate.
     pub by_certificate: bool,
-    /// Whether clients without a user name may come in.
+    /// Whether anonymous clients are allowed.
     pub anonymous: bool,
 }
 
 impl MosquittoConfig {
-    /// The security of a listener. Anonymous clients may come in if the configuration says so, or
-    /// if it says nothing of them and has no listener.
+    /// A listener's security settings. Anonymous clients are allowed by default only if no listener
+    /// is configured.
     pub fn security(&self, listener: usize) -> Security {
         let own = self.listeners.get(listener).map(|listener| &listener.settings);
         let settings = self.security_settings(listener);
@@ -60,7 +60,7 @@ impl MosquittoConfig {
             .filter_map(move |(index, own)| is_meant(own).then_some(index))
     }
 
-    /// Where what concerns the security of a listener is said: with it, or for all.
+    /// The section that contains a listener's security settings: its own or the global one.
     pub fn security_settings(&self, listener: usize) -> &Settings {
         match self.listeners.get(listener) {
             Some(own) if self.per_listener => &own.settings,
@@ -80,7 +80,7 @@ pub(crate) enum PluginKind {
 }
 
 impl Plugin {
-    /// Whether it is one of the plugins whose files are read here.
+    /// Whether Dunlin supports this plugin.
     pub fn is_known(&self) -> bool {
         self.kind().is_some()
     }

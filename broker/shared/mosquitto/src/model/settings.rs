@@ -1,19 +1,19 @@
-//! Values by directive, each with its line. Pure data.
+//! Directive values with their source positions. Pure data.
 
 use std::collections::BTreeMap;
 
 use crate::conf::Position;
 
-/// One value, as it is written, and where.
+/// A value and its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
     /// The line.
     pub at: Position,
-    /// The value; of a Boolean, a number or a word its first word alone.
+    /// The value. For a Boolean, number or keyword, only the first word.
     pub text: String,
 }
 
-/// The values of one scope. Their shapes are checked.
+/// The type-checked values of one scope.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settings(BTreeMap<&'static str, Vec<Setting>>);
 
@@ -22,7 +22,7 @@ impl Settings {
         self.0.entry(name).or_default().push(setting);
     }
 
-    /// Whether one of the directives is as asked for, by its name and its last value.
+    /// Whether the predicate matches any directive's name and last value.
     pub fn any(&self, is_meant: impl Fn(&str, &str) -> bool) -> bool {
         self.0.keys().any(|name| self.text(name).is_some_and(|value| is_meant(name, value)))
     }
@@ -32,7 +32,7 @@ impl Settings {
         self.0.get(name).and_then(|all| all.last())
     }
 
-    /// Every value of a directive that may stand several times.
+    /// All values of a repeatable directive.
     pub fn all(&self, name: &str) -> &[Setting] {
         self.0.get(name).map_or(&[], Vec::as_slice)
     }

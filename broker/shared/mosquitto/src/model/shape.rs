@@ -1,11 +1,11 @@
-//! Whether a value is what its directive takes. Pure.
+//! Type checks for directive values. Pure.
 
 use crate::conf::Line;
 use crate::directive::{Directive, Fate, Scope, Shape};
 use crate::fault::Fault;
 use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
-/// The value in its one form: `true` for `1`, the first word where only that counts.
+/// Validates and normalises a value: `1` becomes `true`, and ignored trailing text is dropped.
 pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, Fault> {
     let wrong = |expected: &str| Fault::Value {
         at: line.at.clone(),
@@ -26,16 +26,16 @@ pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, Fault>
         Shape::Integer(min, max) => match word.parse::<i64>() {
             Ok(number) if (min..=max).contains(&number) => Ok(number.to_string()),
             Ok(_) => Err(wrong(&format!("a number from {min} to {max}"))),
-            Err(_) => Err(wrong("a whole number")),
+            Err(_) => Err(wrong("an integer")),
         },
         Shape::Word(words) if words.contains(&word) => Ok(word.to_owned()),
         Shape::Word([first @ .., last]) => {
-            Err(wrong(&format!("one of {} and {last}", first.join(", "))))
+            Err(wrong(&format!("one of {} or {last}", first.join(", "))))
         }
         Shape::Word([]) => Err(wrong("nothing")),
         Shape::Text | Shape::Repeated | Shape::Any => {
             match line.value.chars().any(|c| c.is_control() && c != '\t') {
-                true => Err(wrong("a text without control characters")),
+                true => Err(wrong("text without control characters")),
                 false if line.value.contains(UNREADABLE) && matters(directive) => {
                     let (at, problem) = (line.at.clone(), UNREADABLE_ADVICE);
                     let problem = format!("{}: {problem}", directive.name);
@@ -47,12 +47,12 @@ pub(super) fn check(line: &Line, directive: &Directive) -> Result<String, Fault>
     }
 }
 
-/// Whether the broker needs the text to start. An unreadable bridge is only left out.
+/// Whether the value is required for startup. An unreadable bridge is only skipped.
 fn matters(directive: &Directive) -> bool {
     directive.fate == Fate::Applied && directive.scope != Scope::Bridge
 }
 
-/// Whether the value is one that no message may show.
+/// Whether the value must be redacted in messages.
 fn is_secret(directive: &Directive) -> bool {
     let secrets =
         ["bridge_psk", "local_password", "password", "remote_password", "tls_engine_kpass_sha1"];

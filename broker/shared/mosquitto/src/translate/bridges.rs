@@ -1,7 +1,7 @@
-//! `connection` sections, with Mosquitto's defaults. Pure.
+//! Translates `connection` sections to bridges, with Mosquitto's defaults. Pure.
 //!
-//! A section that Mosquitto refuses is a fault. Any other section that can't run is suspended with
-//! a warning, so the broker starts and the queue stays.
+//! A section that Mosquitto rejects is an error. Any other bridge that cannot run is suspended with
+//! a warning, so the broker starts and the queue is preserved.
 
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 const TRANSIENT_QUEUE_BYTES: u64 = 64 << 20;
 /// Azure IoT Hub closes a connection with more unacknowledged messages.
 const AZURE_INFLIGHT_MAX: u16 = 16;
-/// Directives whose whole text goes to the far side or names a file.
+/// Directives whose entire value is sent to the remote broker or is a file path.
 const TEXTS: [&str; 11] = [
     "remote_clientid",
     "clientid",
@@ -37,7 +37,7 @@ const TEXTS: [&str; 11] = [
     "bridge_keyfile",
 ];
 
-/// Why a section does not run.
+/// The reason why a bridge cannot run.
 enum Unusable {
     Fault(Fault),
     Suspended(Position, String),
@@ -128,7 +128,7 @@ fn has_tls(own: &Settings) -> bool {
         || own.bool("bridge_tls_use_os_certs") == Some(true)
 }
 
-/// The line that keeps the bridge from running as safely and exactly as it was written.
+/// Finds a line that prevents the bridge from running securely and as configured.
 fn obstacle(own: &Settings) -> Option<(&Position, &'static str)> {
     if let Some(psk) = first(own, &["bridge_psk", "bridge_identity"]) {
         return Some((&psk.at, "pre-shared keys are not supported; use bridge_cafile"));
@@ -140,13 +140,13 @@ fn obstacle(own: &Settings) -> Option<(&Position, &'static str)> {
         && first(own, &["remote_username", "username"]).is_none()
         && own.text("bridge_protocol_version") != Some("mqttv50")
     {
-        return Some((&password.at, "a password needs a user in MQTT 3; add remote_username"));
+        return Some((&password.at, "a password needs a username in MQTT 3; add remote_username"));
     }
     if let (Some(half), None) | (None, Some(half)) =
         (own.get("bridge_certfile"), own.get("bridge_keyfile"))
         && has_tls(own)
     {
-        return Some((&half.at, "give both bridge_certfile and bridge_keyfile"));
+        return Some((&half.at, "set both bridge_certfile and bridge_keyfile"));
     }
     let texts = TEXTS.iter().filter_map(|name| own.get(name));
     let topics = own.all("topic").iter().filter(|line| {
@@ -163,7 +163,7 @@ fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
     if own.all("topic").is_empty() {
         notes.push((
             &bridge.at,
-            "nothing crosses this bridge, and Mosquitto refuses it; add a topic line".to_owned(),
+            "this bridge forwards nothing, and Mosquitto rejects it; add a topic line".to_owned(),
         ));
     }
     if let Some(line) =
@@ -223,7 +223,7 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
     Err(Unusable::Fault(Fault::Line { at: at.clone(), problem }))
 }
 
-/// The file can't name a profile, and a backlog at full speed would exceed a service's limits.
+/// The file cannot select a profile, and an unthrottled backlog would exceed cloud rate limits.
 fn within_cloud_limits(mut remote: BridgeRemote) -> BridgeRemote {
     let first = remote.addresses.first().and_then(|url| BridgeAddress::parse(url));
     let host = first.map(|address| address.host.to_ascii_lowercase()).unwrap_or_default();
@@ -239,7 +239,7 @@ fn within_cloud_limits(mut remote: BridgeRemote) -> BridgeRemote {
     remote
 }
 
-/// Mosquitto's default of 1,000 messages loses data in a short outage, so only a stated limit counts.
+/// Applies only an explicit limit: Mosquitto's default of 1,000 loses data in a short outage.
 fn queue(global: &Settings, is_persistent: bool) -> QueueSpec {
     let default = QueueSpec::default();
     let bytes = if is_persistent { default.bytes_max } else { TRANSIENT_QUEUE_BYTES };
@@ -330,7 +330,7 @@ fn addresses(bridge: &Bridge) -> Result<Vec<String>, Unusable> {
     words(&line.text).map(url).collect::<Option<_>>().ok_or_else(|| suspend(&line.at, advice))
 }
 
-/// `restart_timeout`, as the first and the longest pause in milliseconds.
+/// `restart_timeout` as the initial and maximum backoff in milliseconds.
 fn pauses(own: &Settings) -> Result<(u32, u32), Unusable> {
     let Some(line) = own.get("restart_timeout") else { return Ok((5_000, 30_000)) };
     let milliseconds = |word| number(word).clamp(1, 86_400) * 1_000;
@@ -340,7 +340,7 @@ fn pauses(own: &Settings) -> Result<(u32, u32), Unusable> {
         _ => Err(wrong(
             "restart_timeout",
             line,
-            "a pause in seconds, or a first and a longer last one,",
+            "a delay in seconds, or an initial and a longer maximum delay",
         )),
     }
 }

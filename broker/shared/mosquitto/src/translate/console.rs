@@ -1,4 +1,4 @@
-//! The directives `console_*`, which Mosquitto doesn't have -> `[console]`. Pure.
+//! Translates the Dunlin-specific `console_*` directives to `[console]`. Pure.
 
 use broker_config::{ConfigError, Console};
 
@@ -6,7 +6,7 @@ use super::Translator;
 use crate::model::MosquittoConfig;
 
 impl Translator<'_> {
-    /// `has_certificate`: the listeners with TLS have one certificate in common.
+    /// `has_certificate`: all TLS listeners share one certificate.
     pub(super) fn console(&mut self, config: &MosquittoConfig, has_certificate: bool) -> Console {
         let lines = &config.global;
         let console = Console {
@@ -22,10 +22,10 @@ impl Translator<'_> {
             }
         };
         if console.listen.is_none() {
-            refuse("console_listen", "write an address and a port, as 127.0.0.1:8080");
+            refuse("console_listen", "specify an address and a port, such as 127.0.0.1:8080");
         }
         if console.tls && !has_certificate {
-            refuse("console_tls", "it needs listeners with TLS, all with the same certfile");
+            refuse("console_tls", "it requires TLS listeners that all use the same certfile");
         }
         if let Err(ConfigError::Malformed { path, advice, .. }) = console.validate() {
             let directive = |key: &str| key.replace("console.", "console_");

@@ -1,4 +1,4 @@
-//! The dynamic-security plugin and `enable_control_api` -> `[control]`. Pure.
+//! Translates the dynamic-security plugin and `enable_control_api` to `[control]`. Pure.
 
 use broker_config::Control;
 

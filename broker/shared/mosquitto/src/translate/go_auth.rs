@@ -1,4 +1,4 @@
-//! Gives each listener the sources and the policy of its mosquitto-go-auth. Pure.
+//! Assigns mosquitto-go-auth's identity providers and access policy to listeners. Pure.
 
 use broker_config::{PolicyPaths, RawSource};
 
@@ -7,7 +7,7 @@ use crate::go_auth::GoAuth;
 use crate::model::{MosquittoConfig, Plugin, Security};
 
 impl Translator<'_> {
-    /// Adds the sources of the listener `name`, and returns its policy; `None` without the plugin.
+    /// Adds the providers of listener `name` and returns its policy; `None` without the plugin.
     pub(super) fn go_auth(
         &mut self,
         config: &MosquittoConfig,
@@ -18,7 +18,7 @@ impl Translator<'_> {
         let plugin = &config.plugins[security.go_auth?];
         let (faults, warnings) = (self.faults.len(), self.warnings.len());
         for second in config.go_auth_plugins(index).skip(1) {
-            let why = "a listener has go-auth twice; list all backends in one plugin";
+            let why = "a listener loads go-auth twice; list all backends in one plugin";
             self.refuse(&config.plugins[second].at, "plugin", why);
         }
         self.beside_go_auth(plugin, &security);
@@ -40,26 +40,23 @@ impl Translator<'_> {
 
     fn beside_go_auth(&mut self, plugin: &Plugin, security: &Security) {
         if let Some(file) = &security.password_file {
-            let why = "it and go-auth exclude each other here; move its lines to the file of \
-                       auth_opt_files_password_path";
+            let why = "it cannot be combined with go-auth; move its lines to the file in \
+                auth_opt_files_password_path";
             self.refuse(&file.at, "password_file", why);
         }
         if let Some(file) = &security.dynamic_security {
-            let why = "dynamic security and go-auth exclude each other here; keep one of the two";
+            let why = "dynamic security cannot be combined with go-auth; remove one of them";
             self.refuse(&file.at, "plugin_opt_config_file", why);
         }
         for (holds, message) in [
             (
                 security.acl_file.is_some(),
-                "acl_file alone decides over topics, and go-auth only checks passwords",
+                "only acl_file controls topic access; go-auth only checks passwords",
             ),
-            (
-                security.anonymous,
-                "clients without a user name are refused, as go-auth refuses them",
-            ),
+            (security.anonymous, "clients without a username are rejected, as with go-auth"),
             (
                 security.by_certificate,
-                "names from certificates get rights only from the ACL file, not from go-auth's servers",
+                "certificate users get permissions only from the ACL file, not from go-auth's servers",
             ),
         ] {
             if holds {
@@ -68,7 +65,7 @@ impl Translator<'_> {
         }
     }
 
-    /// The sources of all listeners, each with a name of its own.
+    /// The identity providers of all listeners, with unique names.
     pub(super) fn sources(&mut self) -> Vec<RawSource> {
         let mut all: Vec<RawSource> = Vec::new();
         for (number, Chain { sources, listeners }) in (1..).zip(self.chains.drain(..)) {
@@ -83,7 +80,7 @@ impl Translator<'_> {
     }
 }
 
-/// Sources, and the listeners that ask them.
+/// Identity providers and the listeners that use them.
 pub(super) struct Chain {
     sources: Vec<RawSource>,
     listeners: Vec<String>,

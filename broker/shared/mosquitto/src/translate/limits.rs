@@ -1,4 +1,4 @@
-//! Limits of packets and sessions, with Mosquitto's defaults. Pure.
+//! Translates packet and session limits, with Mosquitto's defaults. Pure.
 
 use broker_config::{Limits, Mqtt, Sessions};
 
@@ -6,21 +6,21 @@ use super::Translator;
 use super::protocol::topic_aliases;
 use crate::model::MosquittoConfig;
 
-/// Mosquitto 2.1's own: before it there was no limit.
+/// Mosquitto 2.1's default. Earlier versions had no limit.
 const PACKET_BYTES_MAX: u32 = 2_000_000;
-/// The broker's least budget.
+/// The broker's minimum memory budget.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const INFLIGHT_MAX: u16 = 20;
 const QUEUED_MESSAGES_MAX: u32 = 1_000;
-/// In place of "no limit": the most that the configuration holds.
+/// Represents "unlimited": the largest configurable value.
 pub(super) const QUEUED_MESSAGES_UNLIMITED: u32 = 100_000_000;
-/// In place of "no limit": more than any machine has, and a number that TOML can hold.
+/// Represents "unlimited": more than any machine has, but valid in TOML.
 const BYTES_UNLIMITED: u64 = 1 << 50;
-/// The largest that the protocol has. Spec: MQTT 5.0 section 1.5.5, plus the fixed header.
+/// The protocol maximum. Spec: MQTT 5.0 section 1.5.5, plus the fixed header.
 pub(super) const PACKET_BYTES_PROTOCOL: u32 = 268_435_455 + 5;
-/// Mosquitto takes 200 separators.
+/// Mosquitto accepts 200 separators.
 const TOPIC_LEVELS_MAX: u16 = 201;
-/// Mosquitto has no limit: the most that the configuration holds.
+/// The largest configurable value, since Mosquitto has no limit.
 const SUBSCRIPTIONS_MAX: u32 = 10_000_000;
 const HOUR: u64 = 3_600;
 
@@ -42,7 +42,7 @@ impl Translator<'_> {
             response_information: None,
             keep_alive_max_seconds: match global.integer("max_keepalive") {
                 Some(seconds @ 1..65_535) => u16::try_from(seconds).unwrap_or(u16::MAX),
-                // Mosquitto's default: as long as the client asks.
+                // Mosquitto's default: accept the client's value.
                 _ => 0,
             },
             topic_levels_max: TOPIC_LEVELS_MAX,
@@ -54,15 +54,17 @@ impl Translator<'_> {
         }
     }
 
-    /// `memory_limit`, `global_max_connections` and `global_max_clients`: of the whole process.
+    /// Process-wide limits: `memory_limit`, `global_max_connections` and `global_max_clients`.
     pub(super) fn limits(&mut self, config: &MosquittoConfig) -> Limits {
         let positive = |name| config.global.integer(name).filter(|count| *count > 0);
         let asked = positive("memory_limit").and_then(|bytes| u64::try_from(bytes).ok());
         let memory_bytes_max = asked.map_or(0, |bytes| bytes.max(MEMORY_BYTES_MIN));
         if let Some(setting) = config.global.get("memory_limit").filter(|_| asked.is_some()) {
             let what = match asked == Some(memory_bytes_max) {
-                true => "from 70 % of it on publishers wait, from 85 % on new clients are refused",
-                false => "64 MiB is the least here",
+                true => {
+                    "publishers are paused at 70% of the limit, and new clients are rejected at 85%"
+                }
+                false => "raised to the minimum of 64 MiB",
             };
             self.warn(Some(&setting.at), format!("memory_limit: {what}"));
         }
@@ -78,7 +80,7 @@ impl Translator<'_> {
     pub(super) fn sessions(&mut self, config: &MosquittoConfig, is_persistent: bool) -> Sessions {
         let global = &config.global;
         let positive = |name| global.integer(name).filter(|count| *count > 0);
-        // 0 and what is below it is no limit.
+        // Zero or less means unlimited.
         let queued_messages_max = match global.integer("max_queued_messages") {
             None => QUEUED_MESSAGES_MAX,
             Some(count) => u32::try_from(count)
@@ -91,8 +93,8 @@ impl Translator<'_> {
             && is_persistent
             && positive("max_inflight_bytes").is_some()
         {
-            let what = "with persistence, messages on their way to a client that keeps its session are \
-                        limited by number, with `max_inflight_messages`";
+            let what = "with persistence, the in-flight messages of a persistent session are \
+                limited by count; use `max_inflight_messages`";
             self.warn(Some(&setting.at), format!("max_inflight_bytes: {what}"));
         }
         let clients = positive("global_max_clients");
@@ -108,7 +110,7 @@ impl Translator<'_> {
         }
     }
 
-    /// `persistent_client_expiration`, in seconds; without it sessions last as long as they ask.
+    /// `persistent_client_expiration` in seconds. If unset, the client's expiry interval applies.
     fn expiration(&mut self, config: &MosquittoConfig) -> u32 {
         let Some(setting) = config.global.get("persistent_client_expiration") else {
             return u32::MAX;
@@ -134,7 +136,7 @@ impl Translator<'_> {
                     at: setting.at.clone(),
                     name: "persistent_client_expiration",
                     value: setting.text.clone(),
-                    expected: "a number with h, d, w, m or y after it, as in 14d,".to_owned(),
+                    expected: "a number followed by h, d, w, m or y, such as 14d".to_owned(),
                 });
                 u32::MAX
             }
@@ -142,7 +144,7 @@ impl Translator<'_> {
     }
 }
 
-/// Unacknowledged messages, each way; 0 is no limit.
+/// The in-flight limit per direction; 0 means unlimited.
 fn inflight(config: &MosquittoConfig) -> u16 {
     match config.global.integer("max_inflight_messages") {
         None => INFLIGHT_MAX,
@@ -151,7 +153,7 @@ fn inflight(config: &MosquittoConfig) -> u16 {
     }
 }
 
-/// Mosquitto 2.0 checks the source only when it is told to, whatever its manual says.
+/// Contrary to its manual, Mosquitto 2.0 disables `check_retain_source` by default.
 pub(super) fn retained(config: &MosquittoConfig) -> broker_config::Retained {
     let check_source = config.global.bool("check_retain_source") == Some(true);
     broker_config::Retained { check_source, ..Default::default() }

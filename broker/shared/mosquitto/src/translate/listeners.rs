@@ -1,4 +1,4 @@
-//! Where clients connect, and what they must show. Pure.
+//! Translates listeners and their authentication methods. Pure.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
@@ -14,11 +14,11 @@ use super::tls::{NAMED_BY_CERTIFICATE, own_files, shared_files};
 use crate::conf::Position;
 use crate::model::{Listener, MosquittoConfig};
 
-/// In place of "no limit": the most that the configuration holds.
+/// Represents "unlimited": the largest configurable value.
 const CONNECTIONS_MAX: u32 = 10_000_000;
 
 impl Translator<'_> {
-    /// The listeners, and the files and the policy that they have in common.
+    /// Returns the listeners with their shared TLS files and access policy.
     pub(super) fn listeners(
         &mut self,
         config: &MosquittoConfig,
@@ -61,7 +61,7 @@ impl Translator<'_> {
         let (authentication, anonymous) = self.authentication(config, index, at);
         let client_certificates = match listener.settings.bool("require_certificate") {
             Some(true) if is_tls || proxy_tls => ClientCertificates::Required,
-            // A client without one is told in its CONNACK.
+            // A client without a certificate is rejected in CONNACK.
             _ if (is_tls || proxy_tls) && authentication == [Authentication::X509] => {
                 ClientCertificates::Optional
             }
@@ -111,23 +111,23 @@ impl Translator<'_> {
         protocol.is_http().then(|| line.text.as_str().into())
     }
 
-    /// The pages that may connect, where some are named.
+    /// The allowed WebSocket origins, if any are configured.
     fn origins(&mut self, listener: &Listener, protocol: Protocol) -> Vec<String> {
         let name = "websockets_origin";
         let named = listener.settings.all(name);
         if let Some(first) = named.first().filter(|_| !protocol.is_websocket()) {
-            let why = "ignored, as the listener has no protocol websockets";
+            let why = "ignored, because the listener does not use protocol websockets";
             self.warn(Some(&first.at), format!("{name}: {why}"));
             return Vec::new();
         }
         for origin in named.iter().filter(|origin| !is_origin(&origin.text)) {
-            let why = "it is no origin as browsers name one, such as https://app.example.org";
+            let why = "it must be a browser origin, such as https://app.example.org";
             self.refuse(&origin.at, name, why);
         }
         named.iter().map(|origin| origin.text.clone()).collect()
     }
 
-    /// How a client proves its name, and whether it may come without one.
+    /// Returns the authentication methods, and whether anonymous clients are allowed.
     fn authentication(
         &mut self,
         config: &MosquittoConfig,
@@ -146,11 +146,10 @@ impl Translator<'_> {
             return (vec![Authentication::Password], security.anonymous);
         }
         if security.anonymous {
-            // Mosquitto believes any name where no file holds passwords.
+            // Without a password file, Mosquitto accepts any username.
             return (vec![Authentication::Believed], true);
         }
-        let why =
-            "nobody can connect here: there is neither password_file nor allow_anonymous true";
+        let why = "no client can connect: set password_file or allow_anonymous true";
         self.warn(at, format!("listener: {why}"));
         (vec![Authentication::Password], false)
     }
@@ -163,7 +162,7 @@ impl Translator<'_> {
         };
         let Some(host) = &listener.host else {
             if let Some(setting) = domain.filter(|domain| domain.text == "ipv6") {
-                self.warn(Some(&setting.at), "socket_domain ipv6: IPv4 is served too");
+                self.warn(Some(&setting.at), "socket_domain ipv6: IPv4 is also accepted");
             }
             return everywhere;
         };
@@ -195,8 +194,8 @@ impl Translator<'_> {
         };
         let found = self.source.interface(&line.text).and_then(|all| {
             let mut wanted = all.into_iter().filter(is_wanted);
-            let none = "this machine has no such interface, or it has no address for this listener; \
-                        compare the output of `ip address`";
+            let none = "this machine has no such interface, or it has no address for this \
+                listener; check the output of `ip address`";
             Ok((wanted.next().ok_or(none)?, wanted.collect()))
         });
         found.map_err(|why| self.refuse(&line.at, "bind_interface", why)).ok()
@@ -224,7 +223,7 @@ fn protocol(listener: &Listener, is_tls: bool) -> Protocol {
     }
 }
 
-/// `localhost` is an IPv4 and an IPv6 address: a client may take either.
+/// `localhost` has an IPv4 and an IPv6 address, and clients may use either.
 fn other_loopback(config: &MosquittoConfig, listener: &Listener, address: IpAddr) -> Vec<IpAddr> {
     let is_localhost = listener.host.as_deref() == Some("localhost");
     let both: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -234,7 +233,7 @@ fn other_loopback(config: &MosquittoConfig, listener: &Listener, address: IpAddr
     }
 }
 
-/// The subject where that is asked for and the common name is not, as Mosquitto has it.
+/// As in Mosquitto, the common name takes precedence if both it and the subject are enabled.
 fn certificate_username(listener: &Listener) -> CertificateUsername {
     let is_set = |name: &str| listener.settings.bool(name) == Some(true);
     match is_set("use_subject_as_username") && !is_set("use_identity_as_username") {
@@ -243,7 +242,7 @@ fn certificate_username(listener: &Listener) -> CertificateUsername {
     }
 }
 
-/// Something to point at where a listener has no line of its own.
+/// A position for messages about a listener that has no `listener` line.
 fn first_line(listener: &Listener) -> Option<Position> {
     ["port", "bind_address", "certfile", "protocol"]
         .into_iter()

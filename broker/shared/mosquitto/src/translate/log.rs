@@ -1,4 +1,4 @@
-//! What is logged, and where to. Pure.
+//! Translates log levels and destinations. Pure.
 
 use std::path::PathBuf;
 
@@ -8,10 +8,10 @@ use super::{Options, Translator};
 use crate::fault::Fault;
 use crate::model::{MosquittoConfig, Setting};
 
-/// `daemon`, under which Mosquitto writes to the system's log.
+/// `daemon`, Mosquitto's default syslog facility.
 const SYSLOG_DAEMON: u8 = 3;
 
-/// `local0`, which `log_facility 0` names.
+/// `local0`, selected by `log_facility 0`.
 const SYSLOG_LOCAL: u8 = 16;
 
 impl Translator<'_> {
@@ -29,7 +29,7 @@ impl Translator<'_> {
         }
     }
 
-    /// Where lines go. Each `log_dest` adds a place, and `none` takes those before it away.
+    /// Each `log_dest` adds a destination, and `none` clears the earlier ones.
     fn destinations(&mut self, config: &MosquittoConfig, options: Options<'_>) -> Log {
         let nowhere = Log { stderr: false, format: LogFormat::Text, ..Log::default() };
         let facility = match config.global.integer("log_facility") {
@@ -50,13 +50,13 @@ impl Translator<'_> {
                 ("topic" | "dlt" | "android", _) => {
                     unknown = true;
                     let message = format!(
-                        "log_dest {word}: the log does not go there; where it would go nowhere \
-                         else, it goes to standard error"
+                        "log_dest {word}: not supported; if no other destination is set, logs go \
+                         to standard error"
                     );
                     self.warn(Some(&setting.at), message);
                 }
                 _ => {
-                    let words = "one of stderr, stdout, syslog, topic, file and none";
+                    let words = "one of stderr, stdout, syslog, topic, file or none";
                     self.unknown(setting, "log_dest", words);
                 }
             }
@@ -72,7 +72,7 @@ impl Translator<'_> {
         }
     }
 
-    /// `None`: nothing is logged. Each `log_type` adds, and `none` takes those before it away.
+    /// `None` disables logging. Each `log_type` adds a type, and `none` clears the earlier ones.
     fn level(&mut self, config: &MosquittoConfig) -> Option<LogLevel> {
         let mut level = Some(LogLevel::default());
         let mut is_first = true;
@@ -85,7 +85,7 @@ impl Translator<'_> {
                 "notice" | "information" | "websockets" | "internal" => Some(LogLevel::Info),
                 "subscribe" | "unsubscribe" | "debug" | "all" => Some(LogLevel::Debug),
                 _ => {
-                    let words = "one of debug, error, warning, notice, information, none and all";
+                    let words = "one of debug, error, warning, notice, information, none or all";
                     self.unknown(setting, "log_type", words);
                     continue;
                 }
@@ -105,7 +105,7 @@ impl Translator<'_> {
     }
 }
 
-/// The level that logs more.
+/// The more verbose level.
 fn more(one: LogLevel, other: LogLevel) -> LogLevel {
     let rank = |level| match level {
         LogLevel::Error => 0,

@@ -1,4 +1,4 @@
-//! [`MosquittoConfig`] -> the broker's own configuration, and what will not be as it was. Pure.
+//! Translates a [`MosquittoConfig`] to a broker configuration and compatibility warnings. Pure.
 
 mod bridges;
 mod console;
@@ -26,27 +26,27 @@ use persistence::Persistence;
 
 pub use persistence::DATA_FOLDER;
 
-/// What the command line adds to the file.
+/// Command-line options that supplement the file.
 #[derive(Debug, Clone, Copy)]
 pub struct Options<'a> {
-    /// `-p`, once or more: the ports, where the file has no listener.
+    /// `-p`, repeatable: the ports to use if the file has no listener.
     pub ports: &'a [u16],
     /// `-v`: everything is logged.
     pub verbose: bool,
     /// `-q`: nothing is logged.
     pub quiet: bool,
-    /// `-d`: nobody reads what the process prints.
+    /// `-d`: run as a daemon, without terminal output.
     pub is_daemon: bool,
-    /// Where files lie that need not outlive the process: those of a broker without `persistence`.
+    /// The directory for the temporary data of a broker without `persistence`.
     pub transient_dir: &'a Path,
 }
 
-/// What is to be told of a configuration that the broker starts with.
+/// A configuration problem that does not prevent startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
     /// The line.
     pub at: Option<Position>,
-    /// What will not be as it was, as a sentence.
+    /// A sentence that describes the difference from Mosquitto.
     pub message: String,
 }
 
@@ -59,40 +59,40 @@ impl fmt::Display for Warning {
     }
 }
 
-/// The broker's own configuration.
+/// The translated broker configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Translation {
-    /// What `broker.toml` would say.
+    /// The equivalent of `broker.toml`.
     pub config: RawConfig,
-    /// Whether the file says which user the broker becomes; else Mosquitto becomes `mosquitto`.
+    /// Whether the file sets `user`. Otherwise Mosquitto runs as `mosquitto`.
     pub names_user: bool,
-    /// The data folder of versions that ignored `persistence_file`, if it differs from today's.
+    /// The data directory of releases that ignored `persistence_file`, if it differs.
     pub earlier_data_dir: Option<PathBuf>,
     /// Mosquitto's database, if it has `persistence` or the SQLite plugin.
     pub database: Option<DatabaseFile>,
-    /// What will not be as it was, in the order of the lines.
+    /// Differences from Mosquitto's behaviour, in line order.
     pub warnings: Vec<Warning>,
 }
 
-/// A configuration as far as it could be understood.
+/// A best-effort translation, with its errors.
 #[derive(Debug, Clone)]
 pub struct Survey {
     /// Its lines, with those of included files.
     pub lines: Vec<Line>,
-    /// The meaning of the correct lines.
+    /// The model built from the valid lines.
     pub model: MosquittoConfig,
-    /// Their translation; its listeners are those of `model`. With faults, it is not safe to run.
+    /// The translation, with the same listeners as `model`. Unsafe to run if there are errors.
     pub translation: Translation,
-    /// The lines that are wrong, or can't be honoured.
+    /// Errors for lines that are invalid or cannot be applied.
     pub faults: Faults,
 }
 
-/// Reads a configuration and what it includes, and says it in the broker's own words.
+/// Reads a configuration with its includes, and translates it to a broker configuration.
 ///
-/// `path`: the main file; `None`: Mosquitto was started without one.
+/// `path` is the main file, or `None` if Mosquitto was started without one.
 ///
 /// # Errors
-/// Every line that is wrong, or that can't be honoured and matters.
+/// Every line that is invalid, or cannot be applied or safely ignored.
 pub fn translate(
     path: Option<&str>,
     source: &mut dyn Source,
@@ -102,7 +102,7 @@ pub fn translate(
     faults.into_result().map(|()| translation)
 }
 
-/// As [`translate`], for a caller that reports faults and goes on.
+/// Like [`translate`], for callers that report errors and continue.
 pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>) -> Survey {
     let (lines, faults) = match path {
         Some(path) => conf::read(path, source),
@@ -143,7 +143,7 @@ pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>)
     Survey { lines, model: config, translation, faults: Faults(faults) }
 }
 
-/// The line that a fault of the whole configuration is about.
+/// The line that caused a validation error in the translated configuration.
 fn place_of(error: &ConfigError, config: &MosquittoConfig) -> Option<Position> {
     match error {
         ConfigError::DuplicateAddress { address, .. } => {
@@ -171,11 +171,11 @@ impl Translator<'_> {
         self.faults.push(Fault::Refused { at, name, why: why.into() });
     }
 
-    /// As Mosquitto does: `-p` is for a configuration without listeners.
+    /// As in Mosquitto, `-p` applies only if no listener is configured.
     fn command_line(&mut self, config: &mut MosquittoConfig, options: Options<'_>) {
         let Some((first, more)) = options.ports.split_first() else { return };
         if !config.is_local {
-            let why = "the configuration has listeners of its own";
+            let why = "the configuration already defines listeners";
             return self.warn(None, format!("-p {first} is ignored: {why}"));
         }
         config.listeners[0].port = *first;
@@ -213,7 +213,7 @@ impl Translator<'_> {
             bridges: self.bridges(config, is_persistent),
             authentication: self.sources(),
             control: self.control(config),
-            // To Mosquitto these topics are like others.
+            // Mosquitto treats delayed-publish topics as ordinary topics.
             delayed: Delayed { messages_max: 0, ..Delayed::default() },
             log: self.log(config, options),
             ..RawConfig::default()
@@ -223,7 +223,7 @@ impl Translator<'_> {
     fn plugins(&mut self, config: &MosquittoConfig) {
         for plugin in config.plugins.iter().filter(|plugin| !plugin.is_known()) {
             let why = format!(
-                "{:?} is none of the plugins that are known here: mosquitto_dynamic_security, \
+                "{:?} is not one of the supported plugins: mosquitto_dynamic_security, \
                  mosquitto_password_file, mosquitto_acl_file, mosquitto_persist_sqlite, go-auth. \
                  An extension can replace it: see docs/migrate/plugins.md",
                 plugin.path

@@ -1,4 +1,4 @@
-//! Where Mosquitto keeps its data, and where the broker keeps its own. Pure.
+//! Locates Mosquitto's database and the broker's data directory. Pure.
 
 use std::path::{Path, PathBuf};
 
@@ -6,19 +6,19 @@ use super::Translator;
 use crate::conf::Position;
 use crate::model::{MosquittoConfig, Plugin, PluginKind, Setting};
 
-/// Folder for the broker's files, in Mosquitto's own.
+/// The broker's data directory, inside Mosquitto's persistence directory.
 pub const DATA_FOLDER: &str = "dunlin";
-/// Mosquitto's names for the file that takes the place of the folder.
+/// Mosquitto's default database file names.
 const PERSISTENCE_FILE: &str = "mosquitto.db";
 const SQLITE_FILE: &str = "mosquitto.sqlite3";
 
 /// Mosquitto's database.
 #[derive(Clone, Copy)]
 pub(super) struct Persistence<'a> {
-    /// The line that asks for it.
+    /// The line that enables persistence.
     at: &'a Position,
     folder: &'a Path,
-    /// Its path below the folder.
+    /// The path relative to the persistence directory.
     file: &'a Path,
     is_sqlite: bool,
 }
@@ -34,7 +34,7 @@ fn built_in(config: &MosquittoConfig) -> Option<&Setting> {
 }
 
 impl<'a> Persistence<'a> {
-    /// `None` if Mosquitto keeps nothing.
+    /// Returns `None` if persistence is disabled.
     pub(super) fn of(config: &'a MosquittoConfig) -> Option<Self> {
         let location = config.global.text("persistence_location");
         let folder = Path::new(location.unwrap_or_default());
@@ -45,7 +45,7 @@ impl<'a> Persistence<'a> {
         });
         of_plugin.or_else(|| {
             let file = config.global.text("persistence_file").unwrap_or(PERSISTENCE_FILE);
-            // Mosquitto puts the two one behind the other, so an absolute path is below the folder too.
+            // Mosquitto concatenates the two, so even an absolute path is inside the directory.
             let file = Path::new(location.map_or(file, |_| file.trim_start_matches('/')));
             Some(Self { at: &built_in(config)?.at, folder, file, is_sqlite: false })
         })
@@ -59,21 +59,21 @@ impl<'a> Persistence<'a> {
         let usual = if self.is_sqlite { SQLITE_FILE } else { PERSISTENCE_FILE };
         match self.file.file_name().filter(|_| self.file != Path::new(usual)) {
             None => self.folder.join(DATA_FOLDER),
-            // Two brokers that share the folder differ by this name.
+            // This name distinguishes brokers that share the directory.
             Some(name) => {
                 self.database().with_file_name(format!("{DATA_FOLDER}-{}", name.to_string_lossy()))
             }
         }
     }
 
-    /// The data folder of versions that ignored `persistence_file`, if it differs from today's.
+    /// The data directory of releases that ignored `persistence_file`, if it differs.
     pub(super) fn earlier_data_dir(self) -> Option<PathBuf> {
         Some(self.folder.join(DATA_FOLDER)).filter(|it| !self.is_sqlite && *it != self.data_dir())
     }
 }
 
 impl Translator<'_> {
-    /// The data folder, if the broker is to keep its data.
+    /// The data directory, if persistence is enabled.
     pub(super) fn persistence(&mut self, config: &MosquittoConfig) -> Option<PathBuf> {
         let persistence = Persistence::of(config);
         let is_sqlite = persistence.is_some_and(|it| it.is_sqlite);
@@ -85,8 +85,8 @@ impl Translator<'_> {
         let (database, data_dir) = (persistence.database(), persistence.data_dir());
         let [file, folder] = [&database, &data_dir].map(|it| it.file_name().unwrap_or_default());
         let message = format!(
-            "persistence: retained messages and sessions are kept in a form of this broker's own; {} is \
-             never written, and read only at a start without the folder `{}` beside it",
+            "persistence: retained messages and sessions are stored in Dunlin's own format; {} is \
+             never written, and is read only at startup if there is no `{}` directory next to it",
             file.display(),
             folder.display()
         );

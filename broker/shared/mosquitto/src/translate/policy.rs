@@ -1,4 +1,4 @@
-//! Which files decide over the clients: for all listeners, or for each. Pure.
+//! Selects the access policy files, globally or per listener. Pure.
 
 use std::path::PathBuf;
 
@@ -7,11 +7,11 @@ use broker_config::{PolicyPaths, RawListener};
 use super::Translator;
 use crate::model::{MosquittoConfig, Security, Setting};
 
-/// Where the policy comes from.
+/// The access policy files of the listeners.
 pub(super) enum Policies {
-    /// From the same files for all listeners.
+    /// All listeners share the same files.
     Same(PolicyPaths),
-    /// For each listener, in their order.
+    /// One set of files per listener, in order.
     Own(Vec<PolicyPaths>),
 }
 
@@ -48,7 +48,7 @@ fn policy(security: &Security) -> PolicyPaths {
 }
 
 impl Security {
-    /// Whether some have names that are proven.
+    /// Whether any users are authenticated.
     pub(super) fn has_users(&self) -> bool {
         self.password_file.is_some() || self.dynamic_security.is_some() || self.by_certificate
     }

@@ -1,4 +1,4 @@
-//! What a listener's clients may use of the protocol. Pure.
+//! Translates per-listener MQTT protocol options. Pure.
 
 use broker_config::{ListenerMqtt, Mqtt, ProtocolVersion};
 
@@ -44,7 +44,7 @@ impl Translator<'_> {
 
     fn mount_point(&mut self, setting: &Setting) -> String {
         if setting.text.contains(['+', '#']) || setting.text.starts_with('$') {
-            let expected = "the beginning of a topic, without $ in front and without wildcards,";
+            let expected = "a topic prefix without a leading $ or wildcards";
             self.wrong(setting, "mount_point", expected);
         }
         setting.text.clone()
@@ -59,7 +59,7 @@ impl Translator<'_> {
                 "4" => ProtocolVersion::V311,
                 "5" => ProtocolVersion::V5,
                 _ => {
-                    let expected = "a list of 3, 4 and 5, as in 4,5,";
+                    let expected = "a comma-separated list of 3, 4 and 5, such as 4,5";
                     self.wrong(setting, "accept_protocol_versions", expected);
                     return ProtocolVersion::ALL.to_vec();
                 }

@@ -1,4 +1,4 @@
-//! Certificates, keys and trust anchors: of all listeners, or of each. Pure.
+//! Translates certificate, key and CA settings, shared or per listener. Pure.
 
 use std::path::PathBuf;
 
@@ -7,15 +7,15 @@ use broker_config::{RawListener, RawTls, TlsPaths};
 use super::Translator;
 use crate::model::{Listener, Setting};
 
-/// What says where the certificates of authorities are: a file, a folder.
+/// The directives for the CA file and the CA directory.
 const AUTHORITIES: [&str; 2] = ["cafile", "capath"];
 
-/// What takes a client's name from its certificate.
+/// The directives that take the username from the client certificate.
 pub(super) const NAMED_BY_CERTIFICATE: [&str; 2] =
     ["use_identity_as_username", "use_subject_as_username"];
 
 impl Translator<'_> {
-    /// Whether a proxy ends TLS, and the listener relies on what its header says of it.
+    /// Whether a proxy terminates TLS, and the listener trusts the TLS fields of its header.
     pub(super) fn is_tls_at_proxy(&mut self, listener: &Listener) -> bool {
         let (settings, name) = (&listener.settings, "proxy_protocol_v2_require_tls");
         let has_proxy = settings.integer("enable_proxy_protocol") == Some(2)
@@ -33,19 +33,19 @@ impl Translator<'_> {
         }
         for name in ["use_subject_as_username", "keyfile", "cafile", "capath", "crlfile"] {
             if let Some(line) = settings.get(name).filter(|line| line.text != "false") {
-                let why = "the proxy checks the certificate, and tells only its common name; remove the line";
+                let why = "the proxy verifies the certificate and forwards only its common name; remove the line";
                 self.refuse(&line.at, name, why);
             }
         }
         true
     }
 
-    /// Whether it has a certificate.
+    /// Whether the listener has a certificate.
     pub(super) fn is_tls(&mut self, listener: &Listener) -> bool {
         let settings = &listener.settings;
         let (certificate, key) = (settings.get("certfile"), settings.get("keyfile"));
         if let (Some(one), None) | (None, Some(one)) = (certificate, key) {
-            self.refuse(&one.at, "TLS", "it needs both certfile and keyfile: give the other too");
+            self.refuse(&one.at, "TLS", "it needs both certfile and keyfile: add the missing one");
         }
         let is_tls = certificate.is_some();
         let has_authority = AUTHORITIES.iter().any(|name| settings.get(name).is_some());
@@ -61,21 +61,21 @@ impl Translator<'_> {
         if let Some(setting) = settings.get("tls_version")
             && setting.text == "tlsv1.1"
         {
-            self.warn(Some(&setting.at), "tls_version: TLS 1.2 is the least here");
+            self.warn(Some(&setting.at), "tls_version: the minimum is TLS 1.2");
         }
         is_tls
     }
 }
 
-/// The setting that has clients asked for their certificates.
+/// The setting that makes the listener request client certificates.
 fn asking(listener: &Listener) -> Option<(&'static str, &Setting)> {
     let names = std::iter::once("require_certificate").chain(NAMED_BY_CERTIFICATE);
     let mut settings = names.filter_map(|name| Some((name, listener.settings.get(name)?)));
     settings.find(|(_, setting)| setting.text == "true")
 }
 
-/// The files of one listener. Without such a setting no client is asked for one; what the
-/// authorities' files are for is then to complete the chain that the listener shows.
+/// A listener's TLS files. If it requests no client certificates, the CA files only complete the
+/// server chain.
 pub(super) fn own_files(listener: &Listener) -> Option<TlsPaths> {
     let settings = &listener.settings;
     let file = |name: &str| settings.text(name).map(PathBuf::from);
@@ -98,8 +98,7 @@ pub(super) fn own_files(listener: &Listener) -> Option<TlsPaths> {
     })
 }
 
-/// The files of all listeners, where those of each can be the same; they are then no longer the
-/// listeners' own.
+/// Moves the TLS files from the listeners to the shared settings, if they are compatible.
 pub(super) fn shared_files(listeners: &mut [RawListener]) -> Option<RawTls> {
     let own: Vec<&TlsPaths> = listeners.iter().filter_map(|l| l.tls.as_ref()).collect();
     let first = own.first()?;
@@ -117,7 +116,7 @@ pub(super) fn shared_files(listeners: &mut [RawListener]) -> Option<RawTls> {
     if !own.iter().all(|files| shows_same(files) && trusts_same(files)) {
         return None;
     }
-    // Only what has issued the certificate is taken of them: more files change nothing else.
+    // Only the certificate's issuers are used, so extra files are harmless.
     let mut issuers: Vec<PathBuf> = Vec::new();
     for path in own.iter().flat_map(|files| &files.server_issuers) {
         if !issuers.contains(path) {

@@ -1,5 +1,4 @@
-//! Lines that Mosquitto 2.1 refuses. Earlier versions of this broker started with them, so each is a
-//! warning. Pure.
+//! Warnings for lines that Mosquitto 2.1 rejects but earlier Dunlin releases accepted. Pure.
 
 use super::{Translator, bridges};
 use crate::model::MosquittoConfig;
@@ -14,14 +13,14 @@ impl Translator<'_> {
             let prefix = own.get("listener_auto_id_prefix");
             if let Some(line) = prefix.filter(|line| line.text.len() > ID_PREFIX_BYTES_MAX) {
                 let advice =
-                    format!("shorten it to the {ID_PREFIX_BYTES_MAX} bytes that Mosquitto takes");
+                    format!("shorten it to Mosquitto's limit of {ID_PREFIX_BYTES_MAX} bytes");
                 self.warn(Some(&line.at), format!("listener_auto_id_prefix: {advice}"));
             }
             if let Some(line) = own.get("certfile")
                 && own.integer("enable_proxy_protocol") == Some(2)
             {
-                let message = "certfile: Mosquitto refuses it beside enable_proxy_protocol 2; here TLS \
-                               follows the header, so the proxy must pass it through";
+                let message = "certfile: Mosquitto rejects it with enable_proxy_protocol 2; Dunlin \
+                    expects TLS after the PROXY header, so the proxy must pass TLS through";
                 self.warn(Some(&line.at), message);
             }
         }
@@ -29,8 +28,8 @@ impl Translator<'_> {
         for bridge in &config.bridges {
             let session = bridges::session(bridge).client_id;
             if sessions.contains(&session) {
-                let message = "another bridge has the same local client identifier, which Mosquitto \
-                               refuses; give each its own local_clientid";
+                let message = "another bridge has the same local client ID, which Mosquitto \
+                    rejects; give each its own local_clientid";
                 self.warn(Some(&bridge.at), format!("connection {}: {message}", bridge.name));
             }
             sessions.push(session);

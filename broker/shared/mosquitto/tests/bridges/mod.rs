@@ -1,4 +1,4 @@
-//! `connection` sections.
+//! Tests for the translation of `connection` sections.
 
 use broker_config::Direction::{Both, In, Out};
 use broker_config::{BridgeProfile, BridgeSpec, Notifications, TlsMode};
@@ -73,7 +73,7 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_suspended() {
         ("bridge_require_ocsp true", 0, "not started: OCSP"),
         ("remote_password hunter2\u{fffd}\nusername u", 0, "not started"),
         ("remote_password hunter2", 0, "add remote_username"),
-        ("bridge_certfile c\nbridge_cafile a", 0, "give both"),
+        ("bridge_certfile c\nbridge_cafile a", 0, "set both"),
         ("bridge_bind_address eth0", 0, "needs an IP address"),
         ("topic a/#/b", 0, "not started: filter"),
         ("start_type lazy", 1, "always connects"),
@@ -94,7 +94,7 @@ fn a_difference_is_a_warning_and_an_unsafe_bridge_is_suspended() {
 fn a_malformed_section_is_a_fault_with_its_line() {
     for (lines, start) in [
         ("topic #", "m:1: connection up: write `address HOST:PORT`"),
-        ("address h\ntopic # sideways", "m:3: topic \"# sideways\": PATTERN"),
+        ("address h\ntopic # sideways", "m:3: topic \"# sideways\": expected PATTERN"),
         ("address h\ntopic a\ntopic # in 3", "m:4: connection up, qos: use a number from 0 to 2"),
         ("address h\ntopic # in 1 l", "m:3: connection up, local_prefix: end it with /"),
         ("address h\nrestart_timeout 9 1", "m:3: restart_timeout"),

@@ -1,4 +1,4 @@
-//! Why bytes are not a packet that the peer may send, or a packet cannot become bytes. Pure.
+//! Packet decoding and encoding errors. Pure.
 
 use thiserror::Error;
 
@@ -7,11 +7,11 @@ use super::{PacketType, ReasonCode};
 use crate::topic::TopicError;
 use crate::types::ProtocolVersion;
 
-/// A packet that ends the Network Connection. Spec: MQTT 5.0 section 4.13.1.
+/// A decoding error, which closes the connection. Spec: MQTT 5.0 section 4.13.1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The four type bits name no Control Packet of this protocol version.
+    /// The packet type is reserved in this protocol version.
     #[error("packet type {packet_type} is reserved")]
     PacketTypeReserved {
         /// The upper four bits of the first byte.
@@ -36,7 +36,7 @@ pub enum DecodeError {
     PacketTooLarge {
         /// Size of the whole packet with its fixed header.
         packet_bytes: usize,
-        /// The limit in force.
+        /// The configured limit.
         packet_bytes_max: usize,
     },
     /// A Variable Byte Integer longer than four bytes or not in its shortest form.
@@ -56,7 +56,7 @@ pub enum DecodeError {
     TrailingBytes {
         /// The packet.
         packet: PacketType,
-        /// How many.
+        /// The number of trailing bytes.
         bytes: usize,
     },
     /// Text that is not UTF-8, surrogates and overlong forms included. [MQTT-1.5.4-1]
@@ -65,7 +65,7 @@ pub enum DecodeError {
         /// The field.
         field: &'static str,
     },
-    /// Text that holds U+0000. [MQTT-1.5.4-2]
+    /// A string contains U+0000. [MQTT-1.5.4-2]
     #[error("{field} contains the null character")]
     NullCharacter {
         /// The field.
@@ -83,12 +83,12 @@ pub enum DecodeError {
         /// The field.
         field: &'static str,
     },
-    /// A value outside the field's range in a place where that makes the packet malformed.
+    /// An out-of-range value that makes the packet malformed.
     #[error("{field} must not be {value}")]
     FieldMalformed {
         /// The field.
         field: &'static str,
-        /// What was sent.
+        /// The received value.
         value: u32,
     },
     /// A well formed value that the protocol does not allow in this field.
@@ -96,19 +96,19 @@ pub enum DecodeError {
     FieldValue {
         /// The field.
         field: &'static str,
-        /// What was sent.
+        /// The received value.
         value: u32,
     },
-    /// Two flags or fields that exclude each other.
+    /// Two mutually exclusive flags or fields.
     #[error("{problem}")]
     Inconsistent {
-        /// What contradicts what.
+        /// A description of the conflict.
         problem: &'static str,
     },
     /// Well formed fields that the protocol does not allow together.
     #[error("{problem}")]
     NotAllowed {
-        /// What is not allowed.
+        /// A description of the violation.
         problem: &'static str,
     },
     /// A reason code that has no meaning in this packet.
@@ -116,7 +116,7 @@ pub enum DecodeError {
     ReasonCodeNotAllowed {
         /// The packet.
         packet: PacketType,
-        /// What was sent.
+        /// The received value.
         value: u8,
     },
     /// A property identifier that the specification does not define.
@@ -124,18 +124,18 @@ pub enum DecodeError {
     PropertyUnknown {
         /// The packet.
         packet: PacketType,
-        /// What was sent.
+        /// The received identifier.
         id: u32,
     },
     /// A property that does not belong to this packet.
     #[error("{packet} must not carry the property {property}")]
     PropertyNotAllowed {
-        /// The packet; CONNECT stands for the Will Properties too.
+        /// The packet type; CONNECT includes the Will Properties.
         packet: PacketType,
         /// The property.
         property: PropertyId,
     },
-    /// A property that may appear once, twice.
+    /// A non-repeatable property is repeated.
     #[error("{packet} repeats the property {property}")]
     PropertyDuplicate {
         /// The packet.
@@ -146,7 +146,7 @@ pub enum DecodeError {
     /// The Protocol Name is not `MQTT` (or `MQIsdp`, that of 3.1).
     #[error("protocol name is not MQTT")]
     ProtocolName,
-    /// A protocol level that the broker does not speak.
+    /// An unsupported protocol level.
     #[error("protocol level {level} is not supported")]
     UnsupportedProtocolVersion {
         /// The level byte.
@@ -157,15 +157,15 @@ pub enum DecodeError {
     Topic {
         /// The field.
         field: &'static str,
-        /// What is wrong with it.
+        /// The cause.
         source: TopicError,
     },
-    /// A Topic Name or Topic Filter with more levels than accepted, which is malformed to Mosquitto.
+    /// A Topic Name or Topic Filter with too many levels, which Mosquitto treats as malformed.
     #[error("{field} has more than {levels_max} levels")]
     TooManyLevels {
         /// The field.
         field: &'static str,
-        /// The limit in force.
+        /// The configured limit.
         levels_max: usize,
     },
     /// A PUBLISH with neither Topic Name nor Topic Alias.
@@ -175,7 +175,7 @@ pub enum DecodeError {
     #[error("topic alias is 0")]
     TopicAliasZero,
     /// A payload that is announced as UTF-8 and is not.
-    #[error("{field} is not valid utf-8 as its payload format indicator says")]
+    #[error("{field} is not valid utf-8 despite its payload format indicator")]
     PayloadFormat {
         /// The field.
         field: &'static str,
@@ -189,7 +189,7 @@ pub enum DecodeError {
 }
 
 impl DecodeError {
-    /// The reason code of the CONNACK or DISCONNECT that answers the packet.
+    /// The reason code for the CONNACK or DISCONNECT sent in response.
     ///
     /// Spec: MQTT 5.0 section 4.13.
     #[must_use]
@@ -226,10 +226,10 @@ impl DecodeError {
         }
     }
 
-    /// The version in which a CONNACK may refuse a CONNECT whose version is not supported.
+    /// The protocol version for a CONNACK that rejects an unsupported version.
     ///
-    /// `None` when the client's protocol is not MQTT at all: close without an answer. Bridges of
-    /// old set the top bit of the level, and try without it when refused in their version.
+    /// `None` if the protocol is not MQTT: close without a response. Legacy bridges set the top bit
+    /// of the level, and retry without it when rejected in their own version.
     #[must_use]
     pub const fn refusal_version(&self) -> Option<ProtocolVersion> {
         match self {
@@ -242,7 +242,7 @@ impl DecodeError {
     }
 }
 
-/// A packet that has no representation on the wire. The output buffer is left as it was.
+/// A packet cannot be encoded. The output buffer is left unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EncodeError {

@@ -125,7 +125,7 @@ impl fmt::Display for PacketType {
     }
 }
 
-/// A fixed header that has passed its own checks.
+/// A validated fixed header.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FixedHeader {
     pub(super) packet_type: PacketType,
@@ -135,9 +135,9 @@ pub(super) struct FixedHeader {
 }
 
 impl FixedHeader {
-    /// Reads the header, or `None` while it has not arrived whole.
+    /// Reads the header, or returns `None` if it is incomplete.
     ///
-    /// The first byte alone can fail, so that a peer that speaks another protocol is cut off early.
+    /// The first byte is validated on its own, so that non-MQTT peers are disconnected early.
     #[inline]
     pub(super) fn read(
         buf: &[u8],
@@ -181,7 +181,7 @@ fn check_first_byte(
         return Err(DecodeError::UnexpectedPacket { packet });
     }
     let flags = first & 0x0F;
-    // A 3.1 client that sends one of these again says so.
+    // An MQTT 3.1 client sets DUP when it resends these packets.
     let dup = match version {
         Some(ProtocolVersion::V31) if packet.fixed_flags() != 0 => 0b1000,
         _ => 0,
@@ -195,8 +195,8 @@ fn check_first_byte(
     Ok(packet)
 }
 
-/// Whether the flags of packets other than PUBLISH mean nothing: in MQTT 3.1. The version of a
-/// CONNECT is behind them, and its decoder looks at them again.
+/// Whether non-PUBLISH flags are unused, as in MQTT 3.1. In CONNECT the version follows the flags,
+/// so its decoder rechecks them.
 const fn leaves_flags_unused(version: Option<ProtocolVersion>) -> bool {
     matches!(version, None | Some(ProtocolVersion::V31))
 }
@@ -221,7 +221,7 @@ fn read_remaining_length(buf: &[u8]) -> Result<Option<(usize, usize)>, DecodeErr
     if buf.len() >= 4 { Err(error) } else { Ok(None) }
 }
 
-/// The value and its length in bytes of a Remaining Length that ends in bytes without a bit of it.
+/// The value and encoded size of a zero-padded Remaining Length.
 #[cold]
 fn read_padded_length(buf: &[u8]) -> Option<(usize, usize)> {
     let end = buf.iter().take(4).position(|byte| byte & 0x80 == 0)?;
@@ -230,8 +230,8 @@ fn read_padded_length(buf: &[u8]) -> Option<(usize, usize)> {
     Some((value, end + 1))
 }
 
-/// Size in bytes of the packet at the start of `buf`, fixed header included, or `None` while its
-/// fixed header has not arrived whole. Nothing but the remaining length is checked.
+/// The size of the packet at the start of `buf`, including the fixed header, or `None` if that
+/// header is incomplete. Only the Remaining Length is validated.
 ///
 /// # Errors
 /// [`DecodeError::VariableByteInteger`].
@@ -240,8 +240,7 @@ pub fn packet_bytes(buf: &[u8]) -> Result<Option<usize>, DecodeError> {
     Ok(length.map(|(value, bytes)| 1 + bytes + value))
 }
 
-/// The Topic Name of the PUBLISH at the start of `buf`, for a packet that was checked before. The
-/// rest is not read.
+/// Reads only the Topic Name of the already validated PUBLISH at the start of `buf`.
 #[must_use]
 pub fn publish_topic(buf: &[u8]) -> Option<&str> {
     let (_, bytes) = read_remaining_length(buf.get(1..)?).ok()??;

@@ -1,7 +1,7 @@
-//! MQTT 3.1.1 and 5.0 on the wire: decoding in place, encoding into the caller's buffer.
+//! The MQTT 3.1.1 and 5.0 codec: decodes in place and encodes into the caller's buffer.
 //!
-//! Pure. Knows packets and their own rules; knows nothing of connections, sessions or routing.
-//! Decoded packets borrow from the input, so decoding allocates nothing.
+//! Pure. Validates individual packets, independently of connections, sessions and routing. Decoded
+//! packets borrow from the input, so decoding does not allocate.
 
 mod error;
 mod fixed_header;
@@ -34,21 +34,20 @@ pub enum Sender {
     Server,
 }
 
-/// What the decoder accepts. Copy it per connection or share one per listener.
+/// Decoder limits and options. Copy them per connection or share them per listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecodeLimits {
-    /// Largest whole packet in bytes, fixed header included. Found out from the fixed header alone.
+    /// The maximum packet size including the fixed header, checked from the header alone.
     pub packet_bytes_max: usize,
-    /// Most levels in the Topic Name of a PUBLISH or Will (`a/b` has two).
+    /// The maximum number of levels in a PUBLISH or Will topic (`a/b` has two).
     pub topic_levels_max: usize,
     /// Whether a payload with Payload Format Indicator 1 is checked to be UTF-8.
     pub payload_format_checked: bool,
-    /// Whether packets are judged as Mosquitto judges them. Slips that harm nobody are let pass: DUP
-    /// with QoS 0, a Remaining Length that is not in its shortest form, a Subscription Identifier in
-    /// a client's PUBLISH, and in MQTT 3.1 flag bits that it leaves unused. A topic with too many
-    /// levels makes the packet malformed, also in SUBSCRIBE.
+    /// Validate like Mosquitto, which tolerates DUP with QoS 0, a non-minimal Remaining Length, a
+    /// Subscription Identifier in a client's PUBLISH, and unused flag bits in MQTT 3.1. A topic
+    /// with too many levels makes the packet malformed, even in SUBSCRIBE.
     pub as_mosquitto: bool,
-    /// Who sends the packets.
+    /// The sender of the packets.
     pub sender: Sender,
 }
 
@@ -69,32 +68,32 @@ impl Default for DecodeLimits {
     }
 }
 
-/// The outcome of looking at the front of a buffer.
+/// The result of decoding the start of a buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "decoding must not allocate")]
 pub enum Decoded<'a> {
-    /// The packet has not arrived whole.
+    /// More bytes are needed.
     Incomplete {
-        /// Length that the buffer must reach before it is worth decoding again, in bytes from its
-        /// start. It grows once at most, when the fixed header becomes readable.
+        /// The total buffer length required before decoding again. It increases at most once, when
+        /// the fixed header is complete.
         needed: usize,
     },
     /// A packet.
     Packet {
-        /// It borrows from the buffer.
+        /// The packet, borrowed from the buffer.
         packet: Packet<'a>,
-        /// Bytes of the buffer that it occupies.
+        /// The number of bytes consumed.
         consumed: usize,
     },
 }
 
 /// Decodes the packet at the start of `buf`.
 ///
-/// `version` is `None` until CONNECT has told it: then only CONNECT is accepted, and its protocol
-/// level chooses the rules. With `Some`, a CONNECT is a Protocol Error [MQTT-3.1.0-2].
+/// While `version` is `None`, only CONNECT is accepted, and its protocol level selects the rules.
+/// With `Some`, a CONNECT is a Protocol Error [MQTT-3.1.0-2].
 ///
 /// # Errors
-/// Any [`DecodeError`]; the connection must end, as the position of the next packet is not trusted.
+/// Any [`DecodeError`]. Close the connection, since framing is no longer reliable.
 pub fn decode<'a>(
     buf: &'a [u8],
     version: Option<ProtocolVersion>,
@@ -110,10 +109,10 @@ pub fn decode<'a>(
     packet::decode_body(header, body, version, limits)
 }
 
-/// Appends the packet to `out`; fields that 3.1.1 lacks are left out there.
+/// Appends the packet to `out`, omitting 5.0 fields in 3.1.1.
 ///
 /// # Errors
-/// [`EncodeError`]; `out` is then as before.
+/// [`EncodeError`]; `out` is left unchanged.
 pub fn encode(
     packet: &Packet<'_>,
     version: ProtocolVersion,

@@ -1,5 +1,5 @@
-//! Short ways for the most frequent packets: a small PUBLISH without properties, and a bare
-//! acknowledgement. They give what the full codec gives, and leave every other case to it. Pure.
+//! Fast paths for the most frequent packets: small PUBLISH packets without properties, and bare
+//! acknowledgements. Results match the full codec, which handles all other cases. Pure.
 
 use super::packet::{Packet, Publish, PublishAck, PublishProperties};
 use super::{DecodeError, DecodeLimits, Decoded, PacketType, PublishHeader, ReasonCode, decode};
@@ -109,8 +109,8 @@ impl<'a> Decoder<'a> {
 }
 
 impl Publish<'_> {
-    /// Appends the message with another header, if it has no properties and its packet has at most
-    /// `bytes_max` bytes and about 16 KiB. Otherwise it appends nothing, and gives `false`.
+    /// Appends the message with a new header if it has no properties and fits both `bytes_max` and
+    /// about 16 KiB. Otherwise appends nothing and returns `false`.
     #[inline(always)]
     pub fn append_plain(
         &self,

@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         self.buf.len()
     }
 
-    /// Everything that is left.
+    /// The unread bytes.
     pub(super) const fn rest(&self) -> &'a [u8] {
         self.buf
     }
@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         Ok(text)
     }
 
-    /// A UTF-8 Encoded String whose further checks, U+0000 included, are the caller's.
+    /// Reads a UTF-8 Encoded String. The caller validates it further, including for U+0000.
     #[inline]
     pub(super) fn text_with_null(&mut self, field: &'static str) -> Result<&'a str, DecodeError> {
         let bytes = self.binary(field)?;
@@ -121,10 +121,10 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends one packet, or a part of one, to a buffer; the first error sticks.
+/// Appends all or part of a packet to a buffer, keeping the first error.
 ///
-/// Lengths are put in front of what they count after it is written: bytes are kept free for them,
-/// and a length that turns out longer or shorter moves what it counts.
+/// Length prefixes are reserved first and filled in afterwards. If a prefix needs a different
+/// number of bytes, the content is moved.
 #[derive(Debug)]
 pub(super) struct Writer<'o> {
     out: &'o mut Vec<u8>,
@@ -132,7 +132,7 @@ pub(super) struct Writer<'o> {
     error: Option<EncodeError>,
 }
 
-/// Where a length-prefixed block begins: the index of its length and the bytes kept free for it.
+/// The offset and reserved size of a block's length prefix.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct BlockStart {
     at: usize,
@@ -145,7 +145,7 @@ impl<'o> Writer<'o> {
         Self { out, start, error: None }
     }
 
-    /// Length of the buffer, what was there before included.
+    /// The buffer length, including earlier content.
     pub(super) const fn position(&self) -> usize {
         self.out.len()
     }
@@ -196,11 +196,11 @@ impl<'o> Writer<'o> {
         self.begin_block_of(0)
     }
 
-    /// Opens a block of about `bytes`: a good guess spares [`Self::end_block`] a move.
+    /// Opens a block of about `bytes`. A good estimate avoids a move in [`Self::end_block`].
     pub(super) fn begin_block_of(&mut self, bytes: usize) -> BlockStart {
         let (zeros, length_bytes) = variable_byte_integer(bytes.min(VARIABLE_BYTE_INTEGER_MAX));
         let at = self.out.len();
-        // A copy of a fixed length needs no call.
+        // A fixed-length copy is inlined.
         self.out.extend_from_slice(&zeros);
         self.out.truncate(at + length_bytes);
         BlockStart { at, length_bytes }
@@ -230,7 +230,7 @@ impl<'o> Writer<'o> {
         len
     }
 
-    /// Ends the writing; on an error the buffer is as it was at [`Self::new`].
+    /// Finishes writing. On error, restores the buffer to its state at [`Self::new`].
     pub(super) fn finish(self) -> Result<(), EncodeError> {
         match self.error {
             None => Ok(()),
@@ -242,7 +242,7 @@ impl<'o> Writer<'o> {
     }
 }
 
-/// The bytes of a Variable Byte Integer and how many of them count.
+/// Encodes a Variable Byte Integer, returning the bytes and their count.
 ///
 /// `value` must not exceed [`VARIABLE_BYTE_INTEGER_MAX`].
 pub(super) const fn variable_byte_integer(mut value: usize) -> ([u8; 4], usize) {

@@ -1,4 +1,4 @@
-//! Properties: identifiers, where they may stand, and the two kinds that may repeat. Pure.
+//! Property identifiers, per-packet validation and property block parsing. Pure.
 //!
 //! Spec: MQTT 5.0 section 2.2.2.
 
@@ -161,17 +161,17 @@ impl Allowed {
         Self { mask, repeatable: PropertyId::UserProperty.bit() }
     }
 
-    /// Lets one of them repeat.
+    /// Allows a property to repeat.
     pub(super) const fn repeatable(self, id: PropertyId) -> Self {
         Self { mask: self.mask, repeatable: self.repeatable | id.bit() }
     }
 }
 
-/// Walks a property block: identifiers here, values by the packet that knows them.
+/// Iterates over a property block's identifiers. The packet decoder reads the values.
 #[derive(Debug)]
 pub(super) struct PropertyReader<'a> {
     reader: Reader<'a>,
-    /// The block from the identifier read last on.
+    /// The rest of the block, starting at the last identifier read.
     from_id: &'a [u8],
     packet: PacketType,
     allowed: Allowed,
@@ -181,7 +181,7 @@ pub(super) struct PropertyReader<'a> {
 }
 
 impl<'a> PropertyReader<'a> {
-    /// Starts at the Property Length, which the reader passes.
+    /// Starts at the Property Length, and advances the reader past the block.
     pub(super) fn new(
         reader: &mut Reader<'a>,
         packet: PacketType,
@@ -286,12 +286,12 @@ impl<'a> PropertyReader<'a> {
         self.reader.binary(id.name()).map(Some)
     }
 
-    /// The User Properties met so far.
+    /// The User Properties read so far.
     pub(super) const fn user_properties(&self) -> UserProperties<'a> {
         UserProperties::from_run(self.user)
     }
 
-    /// The Subscription Identifiers met so far.
+    /// The Subscription Identifiers read so far.
     pub(super) const fn subscription_ids(&self) -> SubscriptionIds<'a> {
         SubscriptionIds::from_run(self.subscription_ids)
     }

@@ -1,14 +1,14 @@
 //! A PUBLISH encoded once and copied per subscriber. Pure.
 //!
-//! What differs between subscribers is patched while copying: the first byte, the Packet
-//! Identifier and, for those who use them, Topic Alias and Subscription Identifiers.
+//! Per-subscriber fields are patched during the copy: the first byte, the Packet Identifier, and
+//! any Topic Alias and Subscription Identifiers.
 
 use super::packet::Publish;
 use super::primitive::{VARIABLE_BYTE_INTEGER_MAX, Writer, variable_byte_integer};
 use super::{EncodeError, PacketType, PropertyId, SubscriptionIds};
 use crate::types::{PacketId, ProtocolVersion, QoS, SubscriptionId};
 
-/// The flags of a PUBLISH and its Packet Identifier: what is patched per subscriber.
+/// The PUBLISH flags and Packet Identifier, which are patched per subscriber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PublishHeader {
     /// DUP; must be false with QoS 0.
@@ -37,11 +37,11 @@ impl PublishHeader {
 pub struct TopicAlias {
     /// From 1 to the receiver's Topic Alias Maximum.
     pub value: u16,
-    /// Whether the receiver has been told what it stands for: the Topic Name is then left out.
+    /// Whether the receiver already has the mapping, so that the Topic Name is omitted.
     pub is_known: bool,
 }
 
-/// What a PUBLISH carries for one 5.0 subscriber alone.
+/// The PUBLISH properties specific to one 5.0 subscriber.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ReceiverProperties<'a> {
     /// Topic Alias.
@@ -64,21 +64,21 @@ impl ReceiverProperties<'_> {
     }
 }
 
-/// Room for a fixed header: the first byte and a four-byte remaining length.
+/// The maximum fixed header size: the first byte and a four-byte Remaining Length.
 const HEADER_BYTES_MAX: usize = 5;
 
-/// An encoded PUBLISH that serves every subscriber of one protocol version, and of QoS 0 or of
-/// QoS 1 and 2 alike. Reusable: [`Self::encode`] keeps the allocation.
+/// An encoded PUBLISH shared by all subscribers of one protocol version, for either QoS 0 or QoS 1
+/// and 2. Reusable: [`Self::encode`] keeps the allocation.
 #[derive(Debug, Clone, Default)]
 pub struct PublishFrame {
-    /// Free room, then the frame: the header is put right before the body.
+    /// Padding, then the frame: the header is written directly before the body.
     bytes: Vec<u8>,
     start: usize,
-    /// Where the Packet Identifier stands in the frame; 0 for none.
+    /// The offset of the Packet Identifier in the frame; 0 for none.
     packet_id_at: usize,
-    /// Where the Property Length stands in `bytes`; 0 in 3.1.1.
+    /// The offset of the Property Length in `bytes`; 0 in 3.1.1.
     property_length_at: usize,
-    /// Where the properties stand in `bytes`, and how long they are.
+    /// The offset and length of the properties in `bytes`.
     properties_at: usize,
     properties_bytes: usize,
 }
@@ -90,11 +90,11 @@ impl PublishFrame {
         Self::default()
     }
 
-    /// Encodes a message into this frame, in place of what was there.
+    /// Encodes a message, replacing the frame's contents.
     ///
-    /// Room for a Packet Identifier is made when `publish.qos` is 1 or 2. Its value, DUP and
-    /// RETAIN do not matter here. Topic Alias and Subscription Identifiers are taken as given:
-    /// leave them out when they differ between the subscribers.
+    /// Reserves a Packet Identifier if `publish.qos` is 1 or 2. Its value, DUP and RETAIN are
+    /// patched later. Topic Alias and Subscription Identifiers are encoded as given: omit them if
+    /// they differ between subscribers.
     ///
     /// # Errors
     /// [`EncodeError`]; the frame is then empty and must not be appended.
@@ -150,7 +150,7 @@ impl PublishFrame {
         Ok(())
     }
 
-    /// The frame with Packet Identifier 0 and the first byte of the message it was made of.
+    /// The frame with Packet Identifier 0 and the original message's first byte.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         self.bytes.get(self.start..).unwrap_or_default()
@@ -183,10 +183,10 @@ impl PublishFrame {
         self.patch_packet_id(header, &mut out[start..], self.packet_id_at);
     }
 
-    /// As [`Self::append_to`] for a 5.0 subscriber, with properties of its own.
+    /// Like [`Self::append_to`], with per-subscriber 5.0 properties.
     ///
     /// # Errors
-    /// [`EncodeError::PacketTooLarge`]; `out` is then as before.
+    /// [`EncodeError::PacketTooLarge`]; `out` is left unchanged.
     pub fn append_with(
         &self,
         header: PublishHeader,

@@ -1,4 +1,4 @@
-//! Reason codes and where each may stand. Pure.
+//! Reason codes and the packets in which each is valid. Pure.
 
 use super::PacketType;
 
@@ -142,7 +142,7 @@ impl ReasonCode {
         }
     }
 
-    /// Whether the code may stand in a packet of this type, whoever sends it.
+    /// Whether the code is valid in this packet type, regardless of the sender.
     ///
     /// Spec: MQTT 5.0 table 2-6.
     #[must_use]
@@ -173,7 +173,7 @@ impl ReasonCode {
         }
     }
 
-    /// The CONNACK return code of MQTT 3.1.1 that says this best, 0 to 5.
+    /// The closest MQTT 3.1.1 CONNACK return code, 0 to 5.
     ///
     /// Spec: MQTT 3.1.1 table 3.1.
     #[must_use]

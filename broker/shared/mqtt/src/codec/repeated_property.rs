@@ -1,4 +1,4 @@
-//! The two properties that may repeat: read in place after decoding, or listed for encoding. Pure.
+//! The repeatable properties: User Property and Subscription Identifier. Pure.
 
 use std::fmt;
 
@@ -6,15 +6,15 @@ use super::primitive::{Reader, Writer};
 use super::property::PropertyId;
 use crate::types::SubscriptionId;
 
-/// A validated stretch of a property block from the first to the last occurrence of a property
-/// that may repeat; others may lie between them.
+/// The validated span of a property block from the first to the last occurrence of a repeatable
+/// property. It may contain other properties.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Run<'a> {
     /// From the first occurrence to the end of the block.
     block: &'a [u8],
     /// Bytes of `block` up to the end of the last occurrence.
     span: u32,
-    /// How many of those belong to the property.
+    /// The number of bytes in the span that belong to this property.
     own: u32,
 }
 
@@ -33,13 +33,13 @@ impl<'a> Run<'a> {
         self.block.get(..self.span as usize).unwrap_or_default()
     }
 
-    /// The stretch when nothing else lies in it.
+    /// The span, if it contains no other properties.
     fn contiguous(&self) -> Option<&'a [u8]> {
         (self.own == self.span).then(|| self.stretch())
     }
 }
 
-/// The next occurrence of `wanted` in a validated stretch, its value still to be read.
+/// Advances to the value of the next `wanted` property in a validated span.
 fn find_next(reader: &mut Reader<'_>, wanted: PropertyId) -> Option<()> {
     while !reader.is_empty() {
         let id = PropertyId::from_u8(reader.u8("property identifier").ok()?)?;
@@ -90,7 +90,7 @@ impl<'a> UserProperties<'a> {
     /// No User Properties.
     pub const NONE: Self = Self(Repeated::Listed(&[]));
 
-    /// These pairs. Text with U+0000 must not be given.
+    /// Wraps a slice of pairs, which must not contain U+0000.
     #[must_use]
     pub const fn from_pairs(pairs: &'a [(&'a str, &'a str)]) -> Self {
         Self(Repeated::Listed(pairs))
@@ -184,7 +184,7 @@ impl<'a> SubscriptionIds<'a> {
     /// No Subscription Identifiers.
     pub const NONE: Self = Self(Repeated::Listed(&[]));
 
-    /// These identifiers.
+    /// Wraps a slice of identifiers.
     #[must_use]
     pub const fn from_slice(ids: &'a [SubscriptionId]) -> Self {
         Self(Repeated::Listed(ids))

@@ -1,10 +1,10 @@
-//! What can be wrong with a Topic Name or Topic Filter. Pure.
+//! Topic Name and Topic Filter validation errors. Pure.
 
 use thiserror::Error;
 
 use crate::codec::ReasonCode;
 
-/// Why text is not an accepted Topic Name or Topic Filter. Spec: MQTT 5.0 sections 4.7 and 4.8.
+/// An invalid Topic Name or Topic Filter. Spec: MQTT 5.0 sections 4.7 and 4.8.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TopicError {
@@ -20,31 +20,31 @@ pub enum TopicError {
     /// `+` or `#` in a Topic Name. [MQTT-3.3.2-2]
     #[error("contains a wildcard")]
     WildcardInName,
-    /// `+` beside other characters in its level. [MQTT-4.7.1-2]
+    /// `+` does not occupy an entire level. [MQTT-4.7.1-2]
     #[error("has a + that does not fill its level")]
     SingleLevelWildcard,
-    /// `#` beside other characters in its level, or not at the end. [MQTT-4.7.1-1]
+    /// `#` does not occupy the entire last level. [MQTT-4.7.1-1]
     #[error("has a # that is not its whole last level")]
     MultiLevelWildcard,
     /// `$share/` with an empty ShareName, or one with a wildcard. [MQTT-4.8.2-1] [MQTT-4.8.2-2]
     #[error("has a share name that is empty or contains a wildcard")]
     ShareName,
-    /// `$share/name` without a Topic Filter behind it. [MQTT-4.8.2-2]
+    /// `$share/name` is not followed by a Topic Filter. [MQTT-4.8.2-2]
     #[error("has no topic filter after the share name")]
     ShareWithoutFilter,
     /// More levels than accepted.
     #[error("has more than {levels_max} levels")]
     TooManyLevels {
-        /// The limit in force.
+        /// The configured limit.
         levels_max: usize,
     },
 }
 
 impl TopicError {
-    /// The reason code of the DISCONNECT that answers it.
+    /// The reason code for the resulting DISCONNECT.
     ///
-    /// Only the limit on levels concerns well formed text; a filter that breaks it is better
-    /// refused alone, with `TopicFilterInvalid` in the SUBACK.
+    /// Only the level limit applies to well-formed text. Prefer rejecting such a filter
+    /// individually, with `TopicFilterInvalid` in SUBACK.
     #[must_use]
     pub const fn reason_code(&self) -> ReasonCode {
         match self {

@@ -27,7 +27,7 @@ pub struct TopicFilter<'a> {
 const SHARE_PREFIX: &str = "$share/";
 
 impl<'a> TopicFilter<'a> {
-    /// Checks the text, and that the filter behind a share name has at most `levels_max` levels.
+    /// Validates a filter, allowing at most `levels_max` levels after any share name.
     ///
     /// # Errors
     /// [`TopicError`]; only [`TopicError::TooManyLevels`] can come from a filter in a decoded
@@ -82,20 +82,20 @@ impl<'a> TopicFilter<'a> {
         self.share_name
     }
 
-    /// What topics are matched against: the text without `$share/name/`.
+    /// The filter used for matching: the text without `$share/name/`.
     #[must_use]
     pub const fn filter(&self) -> &'a str {
         self.filter
     }
 
-    /// Whether it holds `+` or `#`.
+    /// Whether it contains `+` or `#`.
     #[must_use]
     pub fn has_wildcard(&self) -> bool {
         self.filter.bytes().any(|byte| matches!(byte, b'+' | b'#'))
     }
 }
 
-/// Whether the text is the Topic Filter of a Shared Subscription, if it is one at all.
+/// Whether the text has the Shared Subscription prefix. Does not validate it.
 pub fn is_shared(text: &str) -> bool {
     text.starts_with(SHARE_PREFIX)
 }

@@ -1,4 +1,4 @@
-//! The nodes of a tree of filters, and their storage. Pure.
+//! Filter trie nodes and their paged storage. Pure.
 
 use std::ops::{Index, IndexMut};
 
@@ -15,7 +15,7 @@ pub(super) struct Node<V> {
     pub(super) plus: NodeIndex,
     /// The child for `#`.
     pub(super) multi: NodeIndex,
-    /// Children of other names.
+    /// The number of non-wildcard children.
     pub(super) children: u32,
     /// Its level, perhaps with a tail. A node with a tail has no children.
     pub(super) level: LevelText,
@@ -26,7 +26,7 @@ pub(super) struct Node<V> {
 pub(super) enum Values<V> {
     None,
     One(V),
-    #[expect(clippy::box_collection, reason = "few nodes have many, and all pay for the size")]
+    #[expect(clippy::box_collection, reason = "few nodes have many values; boxing saves space")]
     Many(Box<Vec<V>>),
 }
 
@@ -59,7 +59,7 @@ impl<V> Values<V> {
         };
     }
 
-    /// Takes one out; the last one takes its place.
+    /// Removes a value, replacing it with the last one.
     pub(super) fn swap_remove(&mut self, at: usize) -> Option<V> {
         let (removed, rest) = match std::mem::replace(self, Self::None) {
             Self::One(value) if at == 0 => (Some(value), Self::None),
@@ -95,7 +95,7 @@ impl<V> Node<V> {
 /// Nodes by number.
 #[derive(Debug, Clone)]
 pub(super) struct Nodes<V> {
-    /// It stands apart, so that a small tree pays for no second look-up.
+    /// The first page is stored separately, so that small trees avoid an indirection.
     first: Vec<Node<V>>,
     pages: Vec<Vec<Node<V>>>,
 }

@@ -1,11 +1,11 @@
-//! Many filters at once: which values belong to the filters that match a topic. Pure.
+//! A trie of Topic Filters that finds all filters matching a topic. Pure.
 //!
-//! Filters without a wildcard are found by one look-up of the whole topic. The others form a tree
-//! over levels, walked without allocation; `+` and `#` are direct links, everything else goes
-//! through one hash index of the whole tree.
+//! Filters without wildcards need one look-up of the whole topic. The others form a tree of levels,
+//! traversed without allocation: `+` and `#` are direct links, and other levels use one shared hash
+//! index.
 //!
-//! The last levels of a filter that no other filter shares are a *tail*: they stand in one node. So
-//! `fleet/ID/commands/+` costs one node for each device.
+//! A filter's unshared trailing levels, its *tail*, are compressed into one node. So
+//! `fleet/ID/commands/+` costs one node per device.
 
 use std::ops::ControlFlow;
 
@@ -17,7 +17,7 @@ use super::level_text::LevelText;
 const LITERALS: NodeIndex = 0;
 /// Root of the tree of filters with a wildcard.
 const ROOT: NodeIndex = 1;
-/// Nodes put aside for a later turn before the walk starts to recurse.
+/// The number of nodes that a traversal defers before it recurses.
 const PENDING_MAX: usize = 8;
 /// The longest text of a node with a tail. Splitting a tail copies it once for each level.
 const TAIL_BYTES_MAX: usize = 128;
@@ -57,7 +57,7 @@ impl<V> FilterTrie<V> {
         Self { nodes, index: LevelIndex::new(seed), free: NO_NODE, filters: 0, values: 0 }
     }
 
-    /// How many values there are.
+    /// The number of values.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.values
@@ -69,7 +69,7 @@ impl<V> FilterTrie<V> {
         self.values == 0
     }
 
-    /// How many different filters there are.
+    /// The number of distinct filters.
     #[must_use]
     pub const fn filter_count(&self) -> usize {
         self.filters
@@ -80,7 +80,7 @@ impl<V> FilterTrie<V> {
         self.nodes.iter().count()
     }
 
-    /// The first value of a valid filter, which is made if there is none.
+    /// Returns the first value of a valid filter, inserting one if there is none.
     pub fn get_or_insert_with(&mut self, filter: &str, new: impl FnOnce() -> V) -> &mut V {
         let node = self.find_or_create(filter);
         if matches!(self.nodes[node].values, Values::None) {
@@ -89,7 +89,7 @@ impl<V> FilterTrie<V> {
         &mut self.nodes[node].values.as_mut_slice()[0]
     }
 
-    /// Adds a value under a valid filter; equal values are kept apart.
+    /// Adds a value under a valid filter. Duplicates are allowed.
     pub fn insert(&mut self, filter: &str, value: V) {
         let node = self.find_or_create(filter);
         self.insert_at(node, value);
@@ -118,7 +118,7 @@ impl<V> FilterTrie<V> {
         }
     }
 
-    /// Takes out the first value of exactly this filter for which `is_wanted` holds.
+    /// Removes the first value of exactly this filter that satisfies `is_wanted`.
     pub fn remove(&mut self, filter: &str, is_wanted: impl FnMut(&V) -> bool) -> Option<V> {
         let node = self.find(filter)?;
         let values = &mut self.nodes[node].values;
@@ -182,8 +182,8 @@ impl<V> FilterTrie<V> {
         }
     }
 
-    /// Visits a node that stands for all levels before `rest`, and everything below it; `rest` is
-    /// `None` at the end of the topic.
+    /// Visits the subtree of a node that matches all levels before `rest`, which is `None` at the
+    /// end of the topic.
     fn walk<'a, B>(
         &'a self,
         node: NodeIndex,
@@ -238,7 +238,7 @@ impl<V> FilterTrie<V> {
         }
     }
 
-    /// The child that a walk goes on with. A child with a tail is visited here.
+    /// Returns the child to descend into. A child with a tail is visited immediately.
     #[inline]
     fn descend<'a, B>(
         &'a self,
@@ -342,7 +342,7 @@ impl<V> FilterTrie<V> {
         node
     }
 
-    /// The hash of a node with this text. A tail is no part of it.
+    /// The hash of a node with this text, excluding any tail.
     fn hash_of(&self, parent: NodeIndex, text: &[u8]) -> u32 {
         self.index.hash(parent, if parent == LITERALS { text } else { first_level(text).0 })
     }
@@ -372,7 +372,7 @@ impl<V> FilterTrie<V> {
         at
     }
 
-    /// Frees a node that has become needless, and those above it that become so with it.
+    /// Frees an unused node, and any ancestors that become unused.
     fn prune(&mut self, node: NodeIndex) {
         let mut at = node;
         while at != LITERALS && at != ROOT && self.nodes[at].is_needless() {
@@ -415,7 +415,7 @@ fn is_literal(filter: &str) -> bool {
     !filter.bytes().any(|byte| matches!(byte, b'+' | b'#'))
 }
 
-/// Whether the last levels of a filter match those of a topic. `None` stands for no level.
+/// Whether a filter's trailing levels match a topic's. `None` means no levels remain.
 fn tail_matches(mut tail: Option<&[u8]>, mut topic: Option<&[u8]>) -> bool {
     loop {
         (tail, topic) = match (tail.map(first_level), topic.map(first_level)) {

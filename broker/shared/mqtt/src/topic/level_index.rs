@@ -1,20 +1,20 @@
-//! A hash index over the nodes of a tree: (parent, level) to child. Pure.
+//! A hash index from (parent, level) to child node. Pure.
 //!
-//! One table for the whole tree, so that a node owns no map. A slot holds 32 bits of the hash and
-//! the node's number: a look-up that finds nothing touches no node. Linear probing; removal moves
-//! later entries back, so there are no tombstones. A large table is cut into parts that grow one
-//! by one, so no insertion moves millions of entries.
+//! One table serves the whole tree, so nodes need no maps. A slot stores 32 hash bits and the node
+//! index, so a miss touches no node. Uses linear probing with backward-shift deletion. A large
+//! table is partitioned, and partitions grow independently, so no insertion moves millions of
+//! entries.
 
-/// Number of a node in its tree.
+/// The index of a node in its tree.
 pub(super) type NodeIndex = u32;
 
-/// Stands for no node.
+/// The sentinel for an absent node.
 pub(super) const NO_NODE: NodeIndex = u32::MAX;
 
 const SLOTS_MIN: usize = 16;
-/// The most entries of an index that is one table.
+/// The maximum number of entries before the index is partitioned.
 const WHOLE_MAX: usize = 12_288;
-/// So many high bits of a hash choose its part.
+/// The number of high hash bits that select a partition.
 const PART_BITS: u32 = 8;
 const EMPTY: Slot = Slot { hash: 0, node: NO_NODE };
 
@@ -24,10 +24,10 @@ struct Slot {
     node: NodeIndex,
 }
 
-/// Finds numbers below `u32::MAX` by the hash of a text. The caller keeps the texts, and compares them.
+/// Maps string hashes to indices below `u32::MAX`. The caller stores and compares the strings.
 #[derive(Debug, Clone)]
 pub struct LevelIndex {
-    /// Empty once there are parts.
+    /// Empty once the index is partitioned.
     whole: Table,
     parts: Box<[Table]>,
     seed: u64,
@@ -47,13 +47,13 @@ impl LevelIndex {
         hash_bytes(level, self.seed ^ u64::from(parent).wrapping_mul(MULTIPLIERS[2]))
     }
 
-    /// The number with this hash for which `is_wanted` holds.
+    /// Finds the entry with this hash that satisfies `is_wanted`.
     #[inline]
     pub fn find(&self, hash: u32, is_wanted: impl FnMut(u32) -> bool) -> Option<u32> {
         self.parts.get(part_of(hash)).unwrap_or(&self.whole).find(hash, is_wanted)
     }
 
-    /// Adds a number that is not in the index.
+    /// Adds an entry, which must not be present.
     pub fn insert(&mut self, hash: u32, node: u32) {
         if self.whole.len == WHOLE_MAX {
             self.parts = vec![Table::default(); 1 << PART_BITS].into();
@@ -65,7 +65,7 @@ impl LevelIndex {
         self.table(hash).insert(hash, node);
     }
 
-    /// Removes a number that is in the index with this hash.
+    /// Removes an entry, which must be present with this hash.
     pub fn remove(&mut self, hash: u32, node: u32) {
         self.table(hash).remove(hash, node);
     }
@@ -82,7 +82,7 @@ const fn part_of(hash: u32) -> usize {
 
 #[derive(Debug, Clone, Default)]
 struct Table {
-    /// A power of two, or none before the first insertion.
+    /// The length is a power of two, or zero before the first insertion.
     slots: Vec<Slot>,
     len: usize,
 }
@@ -134,7 +134,7 @@ impl Table {
             if slot.node == NO_NODE {
                 break;
             }
-            // It may move into the hole unless its home lies behind the hole.
+            // An entry may fill the hole unless its home slot comes after the hole.
             let home = slot.hash as usize & mask;
             if at.wrapping_sub(home) & mask >= at.wrapping_sub(hole) & mask {
                 self.slots[hole] = slot;

@@ -1,4 +1,4 @@
-//! Text of a node, inline when short. Pure.
+//! Small-string storage for the level text of a node. Pure.
 
 use std::fmt;
 

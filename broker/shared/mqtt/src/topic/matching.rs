@@ -1,35 +1,34 @@
-//! Filters as plain text: validity, matching, covering. Pure.
+//! Validation, matching and containment of Topic Filters as strings. Pure.
 //!
-//! This is the plain reading of the specification, one filter against one topic.
+//! A direct implementation of the specification, for one filter and one topic.
 
 /// Longest topic name or topic filter, in bytes. Spec: MQTT 5.0 section 1.5.4.
 pub const TOPIC_BYTES_MAX: usize = 65_535;
-/// Most levels that a Topic Name or Topic Filter may have (`a/b` has two), in a packet as in an ACL.
+/// The maximum number of levels in a topic or filter (`a/b` has two), in packets and ACLs.
 ///
-/// Bounds the work and the stack of a match; the specification allows 32,768, and Mosquitto takes as
-/// many as here.
+/// Bounds the time and stack of a match. Equals Mosquitto's limit; the specification allows 32,768.
 pub const LEVELS_MAX: usize = 201;
 
-/// What is wrong with a topic filter.
+/// A topic filter validation error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidFilter {
-    /// It has no character.
+    /// The filter is empty.
     #[error("the topic filter is empty; write at least one character")]
     Empty,
-    /// It is longer than MQTT can carry.
+    /// The filter exceeds MQTT's length limit.
     #[error("the topic filter is longer than {TOPIC_BYTES_MAX} bytes; shorten it")]
     TooLong,
-    /// It has more levels than any topic may have.
+    /// The filter has too many levels.
     #[error("the topic filter has more than {LEVELS_MAX} levels; shorten it")]
     TooDeep,
-    /// A control character, which no topic may hold.
-    #[error("the topic filter holds a control character; remove it")]
+    /// The filter contains a control character.
+    #[error("the topic filter contains a control character; remove it")]
     ControlCharacter,
-    /// `+` beside other characters in a level.
-    #[error("`+` must stand alone in its level, as in `a/+/b`")]
+    /// `+` does not occupy an entire level.
+    #[error("`+` must occupy an entire level, as in `a/+/b`")]
     MisplacedSingleLevel,
-    /// `#` not alone in the last level.
-    #[error("`#` must stand alone in the last level, as in `a/b/#`")]
+    /// `#` does not occupy the entire last level.
+    #[error("`#` must occupy the entire last level, as in `a/b/#`")]
     MisplacedMultiLevel,
 }
 
@@ -64,7 +63,7 @@ pub fn validate_filter(filter: &str) -> Result<(), InvalidFilter> {
     Ok(())
 }
 
-/// Whether a text holds `+` or `#`.
+/// Whether a string contains `+` or `#`.
 pub fn has_wildcard(text: &str) -> bool {
     text.bytes().any(|byte| byte == b'+' || byte == b'#')
 }
@@ -78,13 +77,13 @@ pub fn matches(filter: &str, topic: &str) -> bool {
     agree_on_dollar(filter, topic) && levels_match(filter, topic, |_| true)
 }
 
-/// Whether every topic that `requested` can match is matched by `filter`. A level `+` does not
-/// cover `#`, also where it would follow from the rest of the filter.
+/// Whether `filter` matches every topic that `requested` matches. `+` never covers `#`, even if the
+/// rest of the filter would imply it.
 pub fn covers(filter: &str, requested: &str) -> bool {
     agree_on_dollar(filter, requested) && levels_match(filter, requested, |level| level != "#")
 }
 
-/// A filter that does not begin with `$` says nothing about topics that do, and the reverse.
+/// A filter and a topic can match only if both or neither start with `$`.
 pub fn agree_on_dollar(filter: &str, topic: &str) -> bool {
     filter.starts_with('$') == topic.starts_with('$')
 }

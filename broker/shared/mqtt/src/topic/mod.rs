@@ -28,6 +28,6 @@ pub use name::TopicName;
 pub use rewrite::{Rewrite, RewriteAction, rewrite};
 pub use topic_tree::TopicTree;
 
-/// First level of the topics that the broker writes. The policy lets no client write there, but for
-/// the state of its bridges, which it never tells itself.
+/// The first level of the broker's own topics. Clients may publish only their bridge state there,
+/// which the broker itself never publishes.
 pub const SYS_PREFIX: &str = "$SYS";

@@ -3,10 +3,10 @@
 use super::TopicError;
 
 const SEPARATOR: u32 = 1;
-/// More than all separators of a name, so that one sum counts both.
+/// Exceeds any separator count, so that one sum tracks separators and invalid bytes.
 const INVALID: u32 = 1 << 16;
 
-/// What each byte means in a Topic Name.
+/// The class of each byte in a Topic Name.
 static CLASSES: [u32; 256] = {
     let mut classes = [0; 256];
     classes[b'/' as usize] = SEPARATOR;
@@ -23,10 +23,10 @@ static CLASSES: [u32; 256] = {
 pub struct TopicName<'a>(&'a str);
 
 impl<'a> TopicName<'a> {
-    /// Checks the text.
+    /// Validates a Topic Name.
     ///
     /// # Errors
-    /// [`TopicError`] that says what is wrong first.
+    /// The first [`TopicError`] found.
     pub fn parse(text: &'a str, levels_max: usize) -> Result<Self, TopicError> {
         if text.is_empty() {
             return Err(TopicError::Empty);

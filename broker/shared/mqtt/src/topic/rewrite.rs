@@ -1,8 +1,8 @@
-//! Other topics in place of those that clients name. Pure.
+//! Topic rewrite rules. Pure.
 
 use super::{LEVELS_MAX, TopicFilter};
 
-/// Which packets a rule is for.
+/// The packets to which a rule applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RewriteAction {
     /// PUBLISH and wills.
@@ -13,7 +13,7 @@ pub enum RewriteAction {
     All,
 }
 
-/// One rule: a topic (or filter) that its source matches becomes its destination.
+/// A rule that rewrites topics or filters matching its source to its destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rewrite {
     action: RewriteAction,
@@ -24,20 +24,19 @@ pub struct Rewrite {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
     Text(Box<str>),
-    /// What the source's wildcard with this number matched, from 0.
+    /// The text captured by the source wildcard with this zero-based index.
     Wildcard(usize),
 }
 
 impl Rewrite {
-    /// `source`: a Topic Filter. `destination`: a topic, in which `$1` to `$9` stand for what the
-    /// source's wildcards match, in their order; a number above theirs stands for nothing.
+    /// `source` is a Topic Filter. In `destination`, `$1` to `$9` expand to the text captured by
+    /// the source's wildcards, or to nothing if there is no such wildcard.
     #[must_use]
     pub fn new(action: RewriteAction, source: &str, destination: &str) -> Self {
         Self { action, source: source.into(), destination: pieces(destination) }
     }
 
-    /// The destination for a topic or filter, if the rule is for it. None either where it would be
-    /// no valid one, as it has become too long.
+    /// Rewrites a topic or filter. `None` if the rule does not apply or the result is too long.
     fn apply(&self, action: RewriteAction, text: &str) -> Option<String> {
         if self.action != RewriteAction::All && self.action != action {
             return None;
@@ -49,7 +48,7 @@ impl Rewrite {
                 Piece::Text(text) => out.push_str(text),
                 Piece::Wildcard(number) => match captures.get(*number).copied().flatten() {
                     Some(text) => out.push_str(text),
-                    // `a/#` matches `a` too: then nothing is left of the level.
+                    // `a/#` also matches `a`, in which case the level is dropped.
                     None if out.ends_with('/') => drop(out.pop()),
                     None => {}
                 },
@@ -59,7 +58,7 @@ impl Rewrite {
     }
 }
 
-/// What the first rule that is for it makes of a topic or filter; `None`: it stays.
+/// Applies the first matching rule to a topic or filter; `None` if there is none.
 #[must_use]
 pub fn rewrite(rules: &[Rewrite], action: RewriteAction, text: &str) -> Option<String> {
     rules.iter().find_map(|rule| rule.apply(action, text))
@@ -86,14 +85,14 @@ fn pieces(destination: &str) -> Box<[Piece]> {
     pieces.into()
 }
 
-/// What the wildcards of the source match in a topic, or in a filter that it covers; `None` when it
-/// does not. Spec: MQTT 5.0 section 4.7.
+/// The wildcard captures of `source` in a topic or a covered filter; `None` if it does not match.
+/// Spec: MQTT 5.0 section 4.7.
 fn captures<'a>(source: &str, text: &'a str) -> Option<Vec<Option<&'a str>>> {
     if source.starts_with('$') != text.starts_with('$') {
         return None;
     }
     let mut captures = Vec::new();
-    // The text from the level that is looked at, as long as there is one.
+    // The text from the current level onwards, if any levels remain.
     let mut rest = Some(text);
     for wanted in source.split('/') {
         if wanted == "#" {

@@ -1,4 +1,4 @@
-//! The rules of section 4.7 by example; many of the rows are the specification's own.
+//! Table tests for MQTT section 4.7, including the specification's examples.
 
 use std::ops::ControlFlow;
 

@@ -1,4 +1,4 @@
-//! Many topics at once: which of them a filter matches. Pure. Used for retained messages.
+//! A tree of Topic Names that is searchable by filter, used for retained messages. Pure.
 
 use std::ops::ControlFlow;
 
@@ -57,7 +57,7 @@ impl<V> TopicTree<V> {
         Self { nodes, index: LevelIndex::new(seed), free: NO_NODE, len: 0 }
     }
 
-    /// How many topics there are.
+    /// The number of topics.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
@@ -69,7 +69,7 @@ impl<V> TopicTree<V> {
         self.len == 0
     }
 
-    /// Sets the value of a topic and returns the one before.
+    /// Sets the value of a topic and returns the previous one.
     pub fn insert(&mut self, topic: &str, value: V) -> Option<V> {
         let node = topic.split('/').fold(ROOT, |at, level| self.child_or_create(at, level));
         let before = self.nodes[node as usize].value.replace(value);
@@ -88,7 +88,7 @@ impl<V> TopicTree<V> {
         self.find(topic).and_then(|node| self.nodes[node as usize].value.as_mut())
     }
 
-    /// Takes a topic out.
+    /// Removes a topic.
     pub fn remove(&mut self, topic: &str) -> Option<V> {
         let node = self.find(topic)?;
         let removed = self.nodes[node as usize].value.take()?;
@@ -150,7 +150,7 @@ impl<V> TopicTree<V> {
         at
     }
 
-    /// Frees a node without value and children, and those above it that become so with it.
+    /// Frees a node without value or children, and any ancestors that become empty.
     fn prune(&mut self, node: NodeIndex) {
         let mut at = node;
         while at != ROOT {
@@ -178,7 +178,7 @@ impl<V> TopicTree<V> {
 struct Walk<'a, V, F> {
     tree: &'a TopicTree<V>,
     levels: &'a [&'a str],
-    /// The topic of the node that the walk stands on.
+    /// The topic of the current node.
     topic: String,
     visit: F,
 }

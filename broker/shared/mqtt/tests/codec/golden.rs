@@ -1,4 +1,4 @@
-//! Every packet of both versions as the bytes on the wire, decoded and encoded.
+//! Golden wire-format tests for every packet in both protocol versions.
 
 use mqtt_protocol::codec::packet::{
     Auth, ConnAck, ConnAckProperties, Connect, ConnectProperties, Disconnect, PropertyOrder,

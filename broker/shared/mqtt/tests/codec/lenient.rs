@@ -1,5 +1,4 @@
-//! What a lenient decoder lets pass: each slip is an error to the strict one, and to the lenient one
-//! the packet that was meant.
+//! Tests for protocol violations that the lenient decoder accepts and the strict one rejects.
 
 use mqtt_protocol::codec::{DecodeLimits, Decoded, Packet, PropertyId, decode, encode};
 use mqtt_protocol::types::ProtocolVersion::{self, V5, V31, V311};

@@ -1,4 +1,4 @@
-//! Packets that must not be accepted, with the reason code that answers each.
+//! Tests for malformed packets and their reason codes.
 
 use mqtt_protocol::codec::packet::connect_version;
 use mqtt_protocol::codec::{
@@ -469,7 +469,7 @@ fn auth_is_checked() {
 fn packets_of_a_server_are_checked() {
     let malformed = [
         (0x20, "02 00 00", "connect acknowledge flags has reserved bits"),
-        (0x20, "01 87 00", "session present is set in a refusal"),
+        (0x20, "01 87 00", "session present is set with a failure code"),
         (0x20, "00 00", "property length"),
     ];
     refused(V5, Server, MalformedPacket, &malformed);

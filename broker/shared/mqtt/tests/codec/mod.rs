@@ -1,4 +1,4 @@
-//! Packets and their bytes.
+//! Packet codec tests.
 
 mod golden;
 mod lenient;

@@ -1,4 +1,4 @@
-//! Properties of the codec over generated packets and bytes.
+//! Property-based codec tests over generated packets and bytes.
 
 use mqtt_protocol::codec::packet::{
     Auth, ConnAck, ConnAckProperties, Connect, ConnectProperties, Disconnect, PropertyOrder,

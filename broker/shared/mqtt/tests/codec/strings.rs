@@ -1,4 +1,4 @@
-//! UTF-8 Encoded Strings, MQTT 5.0 section 1.5.4: the same rules in every field that is one.
+//! Tests that every UTF-8 Encoded String field follows MQTT 5.0 section 1.5.4.
 
 use mqtt_protocol::codec::{DecodeLimits, Decoded, Packet, ReasonCode, decode};
 use mqtt_protocol::types::ProtocolVersion::{V5, V311};

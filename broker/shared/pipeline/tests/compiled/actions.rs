@@ -1,4 +1,4 @@
-//! Publications, and requests for Redis, Kafka and HTTP.
+//! Tests of rendering MQTT messages and Redis, Kafka and HTTP requests.
 
 use broker_pipeline::{Request, Rule};
 use broker_sql::Context;
@@ -27,7 +27,7 @@ fn a_publication_is_the_row_at_qos_1_unless_the_action_says_more() {
         sent(action, r#"{"v":true}"#).unwrap(),
         "topic $aws/a/b, QoS 2, retained\nn: true\n7"
     );
-    assert_refused(sent(action, &with("yes")), "retain: ${v} is none of");
+    assert_refused(sent(action, &with("yes")), "retain: ${v} must be one of");
     assert_refused(sent(action, &with("\0")), "user property n");
 }
 
@@ -107,13 +107,13 @@ fn a_bad_action_is_refused_with_its_key() {
     for (action, advice) in [
         ("sink.name = 'other'", "rule \"r\", actions[0].sink.name: there is no sink \"other\""),
         ("bridge = { name = 'down', topic = 'a' }", "bridge.name: there is no bridge"),
-        ("republish = {}", "republish.topic: give a topic"),
-        ("republish.topic = 'a/#'", "republish.topic: give a topic"),
-        ("republish.topic = '$SYS/a'", "without $"),
-        ("republish.topic = '$delayed/1/a'", "without $"),
+        ("republish = {}", "republish.topic: use a topic"),
+        ("republish.topic = 'a/#'", "republish.topic: use a topic"),
+        ("republish.topic = '$SYS/a'", "must not start with $"),
+        ("republish.topic = '$delayed/1/a'", "must not start with $"),
         ("republish = { topic = 'a', qos = 3 }", "qos: use 0, 1, 2"),
         ("republish = { topic = 'a', payload = 'a ${w}' }", "payload: line 1, column 3"),
-        ("sink = { name = 'redis', statement = 'a' }", "type redis takes command"),
+        ("sink = { name = 'redis', statement = 'a' }", "type redis supports only command"),
         ("sink = { name = 'redis', command = ['${v}'] }", "fixed name"),
         ("sink = { name = 'redis', command = ['SET a b'] }", "fixed name"),
         ("sink = { name = 'redis', command = ['select', '1'] }", "not SELECT"),

@@ -1,4 +1,4 @@
-//! The tables of `broker.toml`, and their records.
+//! Tests of the integration tables in `broker.toml` and their records.
 
 use broker_config::{Config, Integrations, RawConfig, RuleSpec};
 use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord, check};
@@ -50,7 +50,7 @@ fn every_secret_is_hidden_from_debug_and_can_be_taken_out() {
 #[test]
 fn a_bad_table_is_refused_with_its_key_and_without_secrets() {
     for (good, bad, advice) in [
-        ("\"stream\"", "\"db\"", "sink \"db\", name: give each its own name"),
+        ("\"stream\"", "\"db\"", "sink \"db\", name: must be unique"),
         ("\"hot\"", "\"a/#\"", "name: use 1 to 400 bytes"),
         ("when_full", "whenFull", "when_full"),
         ("messages_max = 10,", "messages_max = 0,", "queue.messages_max: use a number from 1"),
@@ -62,7 +62,7 @@ fn a_bad_table_is_refused_with_its_key_and_without_secrets() {
         ("/in\"", "/${id}\"", "move the placeholders"),
         ("SELECT *", "SELECT * *", "sql: line 1, column"),
         ("sql =", "dead_letter_topic = '$SYS/a'\nsql =", "dead_letter_topic"),
-        ("{ name = \"db\"", "{ name = \"web\"", "type http takes"),
+        ("{ name = \"db\"", "{ name = \"web\"", "type http supports only"),
         ("here/", "here", "topics[0].local_prefix: end it with /"),
         ("\"#\"", "\"a#\"", "topics[0].filter"),
         ("will =", "notifications = 'both'\nwill =", "will: keep notifications local"),
@@ -108,19 +108,19 @@ fn a_stream_comes_back_equal_and_only_its_rules_mention_it() {
 fn a_bad_stream_and_a_rule_that_it_cannot_feed_are_refused() {
     for (good, bad, advice) in [
         ("plant", "a/b", "name: use 1 to 253 bytes"),
-        ("[\"line/#\"]", "[]", "topics: give the topic filters"),
+        ("[\"line/#\"]", "[]", "topics: specify the topic filters"),
         ("line/#", "$SYS/#", "without $SYS"),
         ("line/#", "$stream/plant/#", "is for readers"),
-        (", bytes = 1048576", "", "retention.bytes: give the room"),
+        (", bytes = 1048576", "", "retention.bytes: specify the storage limit"),
         ("= 60", "= 0", "retention.age_seconds"),
         ("= 9", "= 0", "groups[0].ack_timeout_seconds"),
         ("= 3", "= 0", "groups[0].tries_max"),
-        ("3 }", "3 }, { name = 'billing' }", "groups[1].name: give each its own"),
+        ("3 }", "3 }, { name = 'billing' }", "groups[1].name: must be unique"),
         ("new", "now", "groups[0].start: start at first"),
         ("-1h", "-1y", "stream.start: write an age"),
         ("'plant'", "'other'", "there is no stream \"other\""),
-        ("line/#", "line/1/#", "doesn't keep all of \"line/+/temp\""),
-        ("line/+/temp", "$events/client_connected", "keeps no events"),
+        ("line/#", "line/1/#", "does not cover \"line/+/temp\""),
+        ("line/+/temp", "$events/client_connected", "do not store events"),
     ] {
         assert_refused(read(&format!("{WHOLE}{}", STREAM.replacen(good, bad, 1))), advice);
     }

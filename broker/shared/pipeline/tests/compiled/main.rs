@@ -1,4 +1,4 @@
-//! From the text of `broker.toml` to records and requests.
+//! Tests that compile `broker.toml` text into records and requests.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
 mod actions;

@@ -1,4 +1,4 @@
-//! SQL statements.
+//! Tests of SQL statement templates.
 
 use broker_config::ActionSpec;
 use broker_pipeline::{Request, Rule};
@@ -67,18 +67,18 @@ fn strings_names_and_comments_are_not_read_as_code() {
 #[test]
 fn a_bad_statement_is_refused_with_its_place() {
     for (sink, statement, advice) in [
-        ("postgresql", "", "actions[0].sink.statement: write one"),
+        ("postgresql", "", "actions[0].sink.statement: specify a statement"),
         ("postgresql", "SELECT 1;\n SELECT 2", "line 2, column 2: write one statement"),
         ("postgresql", "SELECT\n${nothing}", "line 2, column 1"),
-        ("postgresql", "INSERT INTO ${v} VALUES (1)", "stands for a value"),
-        ("postgresql", "INSERT INTO t_${v} VALUES (1)", "stands for a value"),
-        ("postgresql", "SELECT \"${v}\"", "stands for a value"),
+        ("postgresql", "INSERT INTO ${v} VALUES (1)", "only be used for values"),
+        ("postgresql", "INSERT INTO t_${v} VALUES (1)", "only be used for values"),
+        ("postgresql", "SELECT \"${v}\"", "only be used for values"),
         ("postgresql", "SELECT $1", "not $1 or ?"),
         ("postgresql", "SELECT $$ ${v} $$", "single quotes"),
         ("postgresql", "SELECT 'a", "column 8: close this quote"),
-        ("postgresql", "COMMIT", "start it with"),
+        ("postgresql", "COMMIT", "must start with"),
         ("mysql", "SELECT ?", "not $1 or ?"),
-        ("mysql", "SELECT x'${v}'", "without a prefix"),
+        ("mysql", "SELECT x'${v}'", "must not have a prefix"),
         ("mysql", "SELECT /*! 1 */", "executable comment"),
     ] {
         assert_refused(rule(sink, statement), advice);

@@ -1,4 +1,4 @@
-//! Compiled rule sets by the content they were compiled from. Pure, but shared between threads.
+//! A thread-safe cache of compiled rule sets, keyed by content digest. Pure.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -8,20 +8,20 @@ use crate::digest::Digest;
 use crate::record::DefaultAccess;
 use crate::record_set::Entry;
 
-/// Where a client's rights come from.
+/// The input from which a client's rule set is compiled.
 pub(crate) enum RuleSource {
     /// These roles, in this order, then default access.
     Roles(Vec<Arc<Entry>>),
-    /// What these roles allow. The user's source of identity decides the rest.
+    /// These roles' Allow ACLs apply. The user's identity provider decides the rest.
     Asked(Vec<Arc<Entry>>),
-    /// Nowhere: there is no such client.
+    /// No permissions: the user does not exist.
     UnknownUser,
-    /// Nowhere: anonymous clients are refused.
+    /// No permissions: anonymous clients are rejected.
     AnonymousRefused,
 }
 
 impl RuleSource {
-    /// The digest of all that a rule set is compiled from.
+    /// The digest of all inputs to a rule set.
     pub(super) fn key(&self, default_access: DefaultAccess) -> Digest {
         let DefaultAccess { publish_client_send, publish_client_receive, subscribe, unsubscribe } =
             default_access;
@@ -43,14 +43,14 @@ impl RuleSource {
     }
 }
 
-/// Fewer rule sets than this are kept without looking for unused ones.
+/// Unused entries are not evicted while the cache is smaller than this.
 const SWEEP_MIN: usize = 64;
 
-/// The rule sets of absent clients that stay compiled.
+/// Maximum rule sets kept compiled for offline clients.
 const KEPT_MAX: usize = 16;
 
-/// The rule sets in use. Named by content, so one cache serves all policies that derive from one
-/// another; it keeps none alive unless [asked to](Self::keep).
+/// The rule sets in use, keyed by content so that derived policies share one cache. It holds only
+/// weak references, except through [`keep`](Self::keep).
 #[derive(Debug, Default)]
 pub(crate) struct RuleSetCache {
     inner: Mutex<Inner>,
@@ -64,7 +64,7 @@ struct Inner {
 }
 
 impl RuleSetCache {
-    /// The compiled rule set of the source: a shared one if it is in use.
+    /// Returns the cached rule set for the source, or compiles it.
     pub(crate) fn rule_set(
         &self,
         source: RuleSource,
@@ -74,7 +74,7 @@ impl RuleSetCache {
         if let Some(shared) = self.shared(&key) {
             return shared;
         }
-        // Compiled outside the lock: two threads may do it at once, the second one's is shared.
+        // Compile outside the lock. Two threads may race, in which case the later result is cached.
         let compiled = Arc::new(RuleSet::compile(key, source, default_access));
         let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);
         inner.rule_sets.insert(key, Arc::downgrade(&compiled));
@@ -85,7 +85,7 @@ impl RuleSetCache {
         compiled
     }
 
-    /// Keeps an authorizer's rules compiled for a while, if nothing else does.
+    /// Keeps an authorizer's rule set cached for a while if it has no other references.
     pub(crate) fn keep(&self, authorizer: &super::Authorizer) {
         if Arc::strong_count(&authorizer.rules) == 1 {
             let mut inner = self.inner.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,27 +1,27 @@
-//! Recent decisions, for a worker that asks the same things again and again. Pure.
+//! A per-worker cache of authorisation decisions. Pure.
 
 use std::sync::Arc;
 
 use super::rule_set::RuleSet;
 use super::{Action, Authorizer, Identity};
 
-/// How many decisions are kept; a power of two. With short topics some 500 KB.
+/// The number of cache slots, a power of two. About 500 KB with short topics.
 const SLOTS: usize = 4_096;
-/// Decisions over longer topics are not kept.
+/// Decisions for longer topics are not cached.
 const TOPIC_BYTES_KEPT: usize = 256;
 
-/// Recent decisions of one worker: publishers stay with their topics, and a message goes to many
+/// A worker's recent decisions. Publishers reuse their topics, and a message goes to many
 /// subscribers with the same roles.
 ///
-/// A decision is kept for an authorizer, whose answers never change, so nothing has to be dropped
-/// when the policy changes. Where the rules of an action name nobody by `%u` or `%c`, a decision
-/// serves all clients with the same rules. A hit costs about a comparison of the topic.
+/// Entries are keyed by immutable authorizers, so policy changes need no invalidation. If an
+/// action's rules use neither `%u` nor `%c`, one entry serves all clients with the same rules. A
+/// hit costs about one topic comparison.
 #[derive(Debug)]
 pub struct DecisionCache {
     slots: Vec<Slot>,
 }
 
-/// One decision. It holds what it is about, so no other one can come to the same addresses.
+/// A cached decision. It keeps its inputs alive, so their addresses cannot be reused.
 #[derive(Debug, Clone, Default)]
 struct Slot {
     asked: Option<Asked>,
@@ -32,7 +32,7 @@ struct Slot {
 #[derive(Debug, Clone)]
 struct Asked {
     rules: Arc<RuleSet>,
-    /// `None`: the answer does not depend on it.
+    /// `None` if the decision does not depend on the identity.
     identity: Option<Identity>,
     action: Action,
 }
@@ -44,7 +44,7 @@ impl Default for DecisionCache {
 }
 
 impl DecisionCache {
-    /// The same as [`Authorizer::allows`].
+    /// A cached [`Authorizer::allows`].
     pub fn allows(&mut self, authorizer: &Authorizer, action: Action, topic: &str) -> bool {
         let rules = &authorizer.rules;
         if topic.len() > TOPIC_BYTES_KEPT || !rules.has_rules(action) || authorizer.acl.is_some() {
@@ -76,8 +76,8 @@ impl Asked {
     }
 }
 
-/// The slot of a question. Whoever makes topics meet in one slot only makes it slow for himself:
-/// the slot's content is compared whole.
+/// The slot index for a lookup. Deliberate collisions only cause cache misses, because the full key
+/// is compared.
 fn place(rules: &Arc<RuleSet>, identity: Option<&Identity>, action: Action, topic: &str) -> usize {
     const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
     let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(FACTOR);
@@ -92,7 +92,7 @@ fn place(rules: &Arc<RuleSet>, identity: Option<&Identity>, action: Action, topi
     for byte in words.remainder() {
         hash = mix(hash, u64::from(*byte));
     }
-    // The product's high bits are the mixed ones.
+    // The product's high bits are the best mixed.
     (hash >> 52) as usize % SLOTS
 }
 

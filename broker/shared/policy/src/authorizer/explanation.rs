@@ -1,4 +1,4 @@
-//! Why something is allowed or denied, as data and as a sentence. Pure data.
+//! Explanations of authorisation decisions, as structured data and as text. Pure data.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ pub struct Explanation {
     pub because: Because,
 }
 
-/// What decided.
+/// The reason for an authorisation decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Because {
@@ -28,27 +28,27 @@ pub enum Because {
         /// The ACL.
         acl: Acl,
     },
-    /// A role that allows no subscription with wildcards was asked about one.
+    /// The filter has a wildcard, and a role forbids wildcard subscriptions.
     WildcardSubscription {
         /// The role's name.
         role: String,
     },
-    /// No ACL matched: the default access of this kind.
+    /// No ACL matched, so default access applied.
     Default {
-        /// Its name in a dynamic-security document.
+        /// The access type, as named in a dynamic-security document.
         kind: String,
     },
-    /// No ACL matched, and default access never opens a `$CONTROL` topic.
+    /// No ACL matched, and default access never allows a `$CONTROL` topic.
     ControlTopic,
-    /// Clients may not publish to this topic: the broker's own `$SYS`, or `$share`.
+    /// Clients may not publish to the reserved `$SYS` and `$share` topics.
     ReservedTopic,
-    /// The policy has no such client.
+    /// The policy has no such user.
     UnknownUser,
-    /// A client without a username, and the policy names no anonymous group.
+    /// The client has no username, and the policy has no anonymous group.
     AnonymousRefused,
-    /// No ACL allows it, and the user's source of identity decides when the client tries it.
+    /// No ACL allows the action, so the identity provider decides when the client attempts it.
     SourceDecides,
-    /// No ACL about replay matched, and default access never allows it.
+    /// No replay ACL matched, and default access never allows replay.
     NoReplayRule,
 }
 
@@ -65,21 +65,24 @@ impl fmt::Display for Explanation {
                 acl.priority,
             ),
             Because::WildcardSubscription { role } => {
-                write!(f, "{verb} by role {role}: it allows no subscription with wildcards")
+                write!(f, "{verb} by role {role}: wildcard subscriptions are not allowed")
             }
             Because::Default { kind } => {
-                write!(f, "{verb} by default access: {kind}; no acl matches")
+                write!(f, "{verb} by default: no {kind} ACL matches this topic")
             }
             Because::ControlTopic => {
-                write!(f, "{verb}: no acl matches, and $CONTROL topics need one")
+                write!(f, "{verb}: $CONTROL topics require a matching ACL")
             }
             Because::NoReplayRule => {
-                write!(f, "{verb}: no acl about replay matches, and the past of a stream needs one")
+                write!(f, "{verb}: no ACL allows replaying this topic from a stream")
             }
             Because::ReservedTopic => write!(f, "{verb}: clients may not publish to this topic"),
             Because::UnknownUser => write!(f, "{verb}: the policy has no such user"),
             Because::SourceDecides => {
-                write!(f, "{verb} unless the user's source of identity allows it: no acl does")
+                write!(
+                    f,
+                    "{verb} unless the user's identity provider allows it: no ACL grants access"
+                )
             }
             Because::AnonymousRefused => write!(f, "{verb}: anonymous clients are refused"),
         }

@@ -1,4 +1,4 @@
-//! The topics of an outside user that are too many for its stored name. Pure.
+//! Topic grants of an external user that are too large for the stored username. Pure.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::outside::OutsideUser;
 use crate::record::DefaultAccess;
 use crate::rights::unlisted;
 
-/// Compiled grants. A copy is cheap. They live with the login, on the broker that has the connection.
+/// Compiled grants, kept with the login on the client's broker. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Grants(Arc<RuleSet>);
 
@@ -20,8 +20,8 @@ impl Grants {
         Self(Arc::new(RuleSet::compile(source.key(closed), source, closed)))
     }
 
-    /// Answers what the `client`'s authorizer [leaves to its source](Authorizer::is_asked), as if the
-    /// grants were in its name.
+    /// Decides an action that `client` [defers to its provider](Authorizer::is_asked), as if the
+    /// grants were in its stored username.
     pub fn allow(&self, client: &Authorizer, action: Action, topic: &str) -> bool {
         let decide = |rules: &RuleSet| rules.decide(action, topic, &client.identity);
         decide(&self.0).is_allowed()

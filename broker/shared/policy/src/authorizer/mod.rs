@@ -1,8 +1,9 @@
-//! May this client do this with that topic? Rule sets are compiled, shared and explained. Pure.
+//! Topic authorisation: compiles ACLs into shared rule sets, evaluates them and explains decisions.
+//! Pure.
 //!
-//! A rule set is an ordered list of roles, flattened into ranked rules: the matching rule with the
-//! lowest rank decides. It is compiled once for all clients with the same ordered roles; what
-//! differs between them, the names that `%u` and `%c` stand for, is given with each question.
+//! A rule set flattens an ordered list of roles into ranked rules, and the matching rule with the
+//! lowest rank decides. It is compiled once for all clients with the same ordered roles. The
+//! per-client values of `%u` and `%c` are passed with each check.
 
 mod cache;
 mod decision_cache;
@@ -34,28 +35,28 @@ use crate::digest::Digest;
 use crate::login_acl::{self, ANY_FLAGS, Flags, LoginAcl};
 use crate::record::AccessKind;
 
-/// What a client is about to do, or the broker for it.
+/// An operation that requires authorisation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// The client publishes to a topic name; a Will Message too.
+    /// The client publishes to a topic name. Includes Will Messages.
     Publish,
-    /// The broker delivers a message with a topic name to the client, retained ones too.
+    /// The broker delivers a message to the client. Includes retained messages.
     Receive,
     /// The client subscribes to a topic filter, `$share/...` included.
     Subscribe,
     /// The client unsubscribes from a topic filter.
     Unsubscribe,
-    /// The client reads the past of a stream: with a topic filter, or one message with a topic name.
-    /// Only a rule of the policy allows it. No default does, and no source of identity is asked.
+    /// The client replays a stream by topic filter, or one message by topic name. Only a policy ACL
+    /// can allow this; default access and identity providers cannot.
     Replay,
 }
 
 impl Action {
-    /// All of them.
+    /// All actions.
     pub const ALL: [Self; 5] =
         [Self::Publish, Self::Receive, Self::Subscribe, Self::Unsubscribe, Self::Replay];
 
-    /// The default access that decides where no ACL matches; `None`: the action is then denied.
+    /// The default access that applies if no ACL matches; `None` means deny.
     pub const fn access_kind(self) -> Option<AccessKind> {
         Some(match self {
             Self::Publish => AccessKind::PublishClientSend,
@@ -67,7 +68,7 @@ impl Action {
     }
 }
 
-/// The names a client has; `%u` and `%c` stand for them.
+/// A client's username and client ID, substituted for `%u` and `%c`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) username: Option<Arc<str>>,
@@ -77,7 +78,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Whether both are copies of one. Cheaper than a comparison of the names.
+    /// Pointer equality, which is cheaper than comparing the names.
     fn is_same_allocation(&self, other: &Self) -> bool {
         let is_same_username = match (&self.username, &other.username) {
             (Some(own), Some(other)) => Arc::ptr_eq(own, other),
@@ -88,8 +89,8 @@ impl Identity {
     }
 }
 
-/// The rights of one client. A copy is cheap; the rules are shared with the clients that have the
-/// same roles in the same order.
+/// A client's permissions. Cheap to clone: the rule set is shared by all clients with the same
+/// ordered roles.
 #[derive(Debug, Clone)]
 pub struct Authorizer {
     rules: Arc<RuleSet>,
@@ -106,8 +107,9 @@ impl Authorizer {
         Self { rules, identity, acl }
     }
 
-    /// Decides as brokers below feature level 9 do, so that all apply the log alike. They skip a Deny
-    /// with `%u` for an identity provider's username with `/`, and read a mistaken placeholder as text.
+    /// Emulates brokers below feature level 9, so that all apply the Raft log identically. They
+    /// skip a Deny with `%u` for an external username containing `/`, and treat invalid
+    /// placeholders as literal text.
     pub fn act_as_below_level_9(&mut self) {
         if let Some(rules) = self.rules.uncorrected.clone() {
             self.rules = rules;
@@ -117,12 +119,12 @@ impl Authorizer {
         }
     }
 
-    /// Names the content of the rules.
+    /// The content digest of the rule set.
     pub(crate) fn rules_key(&self) -> &Digest {
         self.rules.key()
     }
 
-    /// The same client with the rules of another one.
+    /// An authorizer with this client's identity and the rule set of `other`.
     pub(crate) fn under_rules_of(&self, other: &Self) -> Self {
         Self {
             rules: Arc::clone(&other.rules),
@@ -131,16 +133,16 @@ impl Authorizer {
         }
     }
 
-    /// Whether the client may do this with the topic name (publish, receive) or the topic filter
-    /// (subscribe, unsubscribe). Replay takes either.
+    /// Whether the client may perform the action on a topic name (publish, receive) or topic filter
+    /// (subscribe, unsubscribe). Replay accepts either.
     ///
-    /// Cost: a search down the topic's levels. At each level it follows the rules' literal level,
-    /// their `+`, `%u` and `%c`, those that exist and could still beat the best rule found; it
-    /// visits no node of the rules twice. It allocates nothing. Who asks often the same asks
-    /// through a [`DecisionCache`].
+    /// Cost: one trie search, without allocation. At each topic level it follows only the literal,
+    /// `+`, `%u` and `%c` branches that could beat the best match so far, and it visits no node
+    /// twice. Use a [`DecisionCache`] for repeated checks.
     ///
-    /// Where the client's source [is asked](Self::is_asked), receiving and subscribing count as
-    /// allowed, so that nothing is dropped before the answer. Publishing does not, except on the topic of the will.
+    /// If the decision is [deferred to the provider](Self::is_asked), receiving and subscribing are
+    /// provisionally allowed, so nothing is dropped before the response. Publishing is not, except
+    /// to the will topic.
     pub fn allows(&self, action: Action, topic: &str) -> bool {
         self.decide(action, topic, ANY_FLAGS).is_allowed()
     }
@@ -151,8 +153,8 @@ impl Authorizer {
         self.acl.as_ref().is_some_and(|acl| acl.reads_flags)
     }
 
-    /// The second check of a publish or subscription, for its QoS and RETAIN flag. The other methods
-    /// answer for the most favourable ones.
+    /// Rechecks a publish or subscription with its QoS and RETAIN flag. The other methods assume
+    /// the most permissive values.
     #[inline]
     pub fn allows_flags(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
         !self.reads_flags() || {
@@ -161,7 +163,7 @@ impl Authorizer {
         }
     }
 
-    /// Whether the client may hold a subscription with this QoS.
+    /// Whether the client may have a subscription with this QoS.
     pub fn allows_subscription(&self, filter: &str, qos: QoS) -> bool {
         self.allows(Action::Subscribe, filter)
             && self.allows_flags(Action::Subscribe, filter, qos, false)
@@ -197,7 +199,7 @@ impl Authorizer {
         })
     }
 
-    /// The login's ACL can deny anything, but it allows only in place of default access.
+    /// The login ACL can deny anything, but its Allow rules only override default access.
     #[inline]
     fn decide(&self, action: Action, topic: &str, flags: Flags) -> Verdict {
         let verdict = self.rules.decide(action, topic, &self.identity);
@@ -210,12 +212,12 @@ impl Authorizer {
         }
     }
 
-    /// Whether the client's source of identity has the last word about this.
+    /// Whether this decision is deferred to the client's identity provider.
     pub fn is_asked(&self, action: Action, topic: &str) -> bool {
         matches!(self.decide(action, topic, ANY_FLAGS), Verdict::Asked { .. })
     }
 
-    /// The decision with the reason: which ACL of which role, or which default.
+    /// Returns the decision with the role and ACL, or the default, that determined it.
     pub fn explain(&self, action: Action, topic: &str) -> Explanation {
         self.explain_for(action, topic, ANY_FLAGS)
     }
@@ -232,8 +234,8 @@ impl Authorizer {
         }
     }
 
-    /// Whether the other has the same rights: the same names, and rules of the same content. A
-    /// session whose rights stayed the same needs no second look after a policy change.
+    /// Whether both have the same identity and rule content. A session with unchanged permissions
+    /// needs no recheck after a policy change.
     pub fn has_same_rights(&self, other: &Self) -> bool {
         self.rules.key() == other.rules.key()
             && self.identity == other.identity

@@ -1,6 +1,5 @@
-//! The evaluation order of dynamic security, written down as it is told, for tests to compare the
-//! compiled rule sets with. It works on the records as given, sorts at every question and knows
-//! neither ranks nor tries.
+//! A naive reference implementation of dynamic security's evaluation order, for testing the
+//! compiled rule sets. It works on raw records and sorts on every check, without ranks or tries.
 
 use super::{Action, Because, Explanation};
 use crate::record::{
@@ -158,7 +157,7 @@ impl Naive<'_> {
             }
             substituted.push(level);
         }
-        // Below a common first level the dollar rule, checked above, plays no part.
+        // A common first level disables the `$` rule, which was checked above.
         let (filter, topic) = (format!("-/{}", substituted.join("/")), format!("-/{topic}"));
         if is_filter { covers(&filter, &topic) } else { matches(&filter, &topic) }
     }

@@ -1,15 +1,15 @@
-//! Prefix ACLs: those on `$delayed/…`, on `$stream/…` and on whole consumer groups. Pure.
+//! Prefix ACLs, which apply to `$delayed/…`, `$stream/…` and whole consumer groups. Pure.
 //!
-//! Only an ACL for the real topic grants access, but a Deny on the prefix withdraws it.
+//! Only an ACL for the underlying topic grants access, but a Deny on the prefix overrides it.
 
 use super::Action;
 use crate::record::{Acl, AclType, Role};
 
-/// The action of a prefix ACL, and its filter for `$delayed/SECONDS/TOPIC` or
+/// Returns a prefix ACL's action, and its filter for `$delayed/SECONDS/TOPIC` or
 /// `[$share/GROUP/]$stream/NAME`.
 ///
-/// A Deny for part of a stream closes all of it, because another start or a wider filter would
-/// evade it. An Allow is an exception to a Deny only if it covers the whole stream.
+/// A Deny for part of a stream blocks all of it, because another start position or a wider filter
+/// would bypass it. An Allow overrides a Deny only if it covers the whole stream.
 pub(super) fn scope(role: &Role, acl: &Acl) -> Option<(Action, String)> {
     let topic = &acl.topic;
     let action = match acl.acl_type {
@@ -22,7 +22,7 @@ pub(super) fn scope(role: &Role, acl: &Acl) -> Option<(Action, String)> {
         AclType::Replay => Action::Replay,
         _ => return None,
     };
-    // Dynamic security repeats an ACL for `#` as `$share/#`. That copy is not about groups.
+    // Dynamic security duplicates an ACL for `#` as `$share/#`. That copy is not a group ACL.
     let is_original =
         |it: &Acl| it.topic == "#" && it.acl_type == acl.acl_type && it.allow == acl.allow;
     let levels: Vec<_> = topic.split('/').collect();

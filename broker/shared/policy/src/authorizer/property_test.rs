@@ -1,4 +1,5 @@
-//! The compiled evaluator against the naive one, and what holds for both.
+//! Property tests that compare the compiled evaluator with the naive one, and check their
+//! invariants.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -287,7 +288,7 @@ fn an_explanation_reads_as_a_sentence() {
     );
     assert_eq!(
         explain(Some("a"), "b").to_string(),
-        "denied by default access: publishClientSend; no acl matches"
+        "denied by default: no publishClientSend ACL matches this topic"
     );
     assert_eq!(explain(None, "b").because, Because::AnonymousRefused);
     assert_eq!(explain(Some("x"), "b").because, Because::UnknownUser);

@@ -1,4 +1,4 @@
-//! Ordered roles compiled into ranked rules. Pure.
+//! Compiles ordered roles into ranked rules, and evaluates them. Pure.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
 use crate::record_set::Entry;
 use mqtt_protocol::topic::{has_wildcard, matches};
 
-/// The one topic below `$SYS` that clients publish to: bridges tell their state there.
+/// The only `$SYS` topic that clients may publish to. Bridges report their state on it.
 const BRIDGE_STATE: &str = "$SYS/broker/connection/+/state";
 const CONTROL: &str = "$CONTROL";
 
-/// The rules of all clients that have the same ordered roles under the same default access.
+/// The compiled rules shared by clients with the same ordered roles and default access.
 #[derive(Debug)]
 pub(crate) struct RuleSet {
     key: Digest,
     basis: Basis,
     default_access: DefaultAccess,
     roles: Vec<Arc<Entry>>,
-    /// By rank, in evaluation order.
+    /// Indexed by rank, which is the evaluation order.
     rules: Vec<Rule>,
     publish: Trie,
     receive: Trie,
@@ -36,17 +36,18 @@ pub(crate) struct RuleSet {
     dollar_groups: HashMap<Action, Trie>,
     /// The [prefix ACLs](prefixes), by action.
     prefixes: HashMap<Action, Trie>,
-    /// The same rules with mistaken placeholders read as text, if there are any.
+    /// The same rules with invalid placeholders treated as literal text, if there are any.
     pub(super) uncorrected: Option<Arc<Self>>,
     subscribe_literals: HashMap<Box<str>, u32>,
     unsubscribe_literals: HashMap<Box<str>, u32>,
-    /// Rank at which the first role that allows no wildcard subscription is asked.
+    /// The rank of the first role that forbids wildcard subscriptions.
     wildcard_denial: u32,
-    /// Whether an Allow for a filter also allows sharing it. In Mosquitto's formats it need not.
+    /// Whether an Allow for a filter also covers shared subscriptions. Optional in Mosquitto's
+    /// formats.
     extends_to_shared: bool,
-    /// By action: the first rank behind a role whose [`Role::allows_rest`] allows it.
+    /// Per action: the first rank after a role whose [`Role::allows_rest`] allows it.
     allowed_from: [u32; Action::ALL.len()],
-    /// By action: whether a rule stands for a name.
+    /// Per action: whether any rule uses `%u` or `%c`.
     names_matter: [bool; Action::ALL.len()],
 }
 
@@ -58,7 +59,7 @@ enum Basis {
     AnonymousRefused,
 }
 
-/// A rule and where it comes from.
+/// A compiled rule, with the role and ACL that it came from.
 #[derive(Debug, Clone, Copy)]
 struct Rule {
     /// Index among the roles.
@@ -77,16 +78,16 @@ pub(super) enum Verdict {
     Login { rank: u32, allow: bool },
     /// Default access.
     Default { allow: bool },
-    /// The user's source of identity decides.
+    /// The decision is deferred to the user's identity provider.
     Asked {
-        /// What the rules and the default access say.
+        /// The decision of the rules and default access alone.
         by_rules: bool,
-        /// Whether it may go on until the source is asked, which is before a client gets anything.
+        /// Whether to allow provisionally. The provider is queried before anything is delivered.
         for_now: bool,
     },
-    /// No rule, and the topic is a control topic.
+    /// No rule matches a `$CONTROL` topic.
     ControlTopic,
-    /// Closed to clients whatever the rules say.
+    /// The topic is reserved, regardless of the rules.
     ReservedTopic,
     /// No such client.
     UnknownUser,
@@ -170,18 +171,18 @@ impl RuleSet {
         }
     }
 
-    /// Whether the decision may depend on who asks.
+    /// Whether the decision can depend on the username or client ID.
     pub(super) const fn names_matter(&self, action: Action) -> bool {
         self.names_matter[action as usize]
     }
 
-    /// Whether patterns are to be searched for this action.
+    /// Whether there are patterns to search for this action.
     pub(super) fn has_rules(&self, action: Action) -> bool {
         !self.trie(action).is_empty()
     }
 
-    /// Ranks a role's rules after those of the roles before it. The ACLs are in their normal
-    /// order: by type, so literals come before patterns, then by priority.
+    /// Ranks a role's rules after those of the preceding roles. The ACLs are normalised: sorted by
+    /// type (literals before patterns), then by priority.
     fn add_role(&mut self, index: usize, role: &Role) {
         if !role.allow_wildcard_subscriptions {
             let rank = self.push(Rule { role: index, acl: None, allow: false });
@@ -203,7 +204,8 @@ impl RuleSet {
         }
     }
 
-    /// Also enforces each Deny with a mistaken placeholder as it was meant. Returns whether there is one.
+    /// Adds the intended form of each Deny with an invalid placeholder. Returns whether there were
+    /// any.
     fn correct_denials(&mut self) -> bool {
         let mut has_mistake = false;
         for rank in (0..UNRANKED).take(self.rules.len()) {
@@ -275,7 +277,7 @@ impl RuleSet {
         &self.key
     }
 
-    /// The one authorisation decision. The caller has resolved every prefix but `$share/GROUP/`.
+    /// The central authorisation decision. The caller resolves all prefixes except `$share/GROUP/`.
     pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         let verdict = self.decide_as(action, topic, identity);
         match verdict {
@@ -303,8 +305,8 @@ impl RuleSet {
         }
     }
 
-    /// Only an Allow of the policy spares the question. Neither the grant for a will does, nor the
-    /// absence of an ACL file.
+    /// Defers to the identity provider unless a policy ACL allows the action. A will grant or the
+    /// absence of an ACL file does not count.
     #[cold]
     fn decide_or_ask(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
         let verdict = self.decide_by_rules(action, topic, identity);
@@ -338,7 +340,7 @@ impl RuleSet {
         self.decide_shared(action, topic, rank, identity)
     }
 
-    /// Applies the [group ACLs](shared) to a shared subscription. `rank` decides about its filter.
+    /// Applies the [group ACLs](shared) to a shared subscription whose filter matched at `rank`.
     #[cold]
     fn decide_shared(
         &self,
@@ -371,7 +373,7 @@ impl RuleSet {
         if filter_decides { by_filter } else { by_group }
     }
 
-    /// Whether a group ACL is an exception to a denial, with the priority that it needs.
+    /// Whether a group ACL is an exception to a Deny and has enough priority to override it.
     fn overrules(&self, group_rank: u32, denial_rank: u32) -> bool {
         let is_first = group_rank < denial_rank;
         let Some(((role, group), (other, denial))) =
@@ -392,7 +394,7 @@ impl RuleSet {
         Some((role, &role.acls[rule.acl?]))
     }
 
-    /// What the rule with this rank says, or else the default access.
+    /// The decision of the rule with this rank, falling back to default access.
     #[inline(always)]
     fn verdict(&self, action: Action, topic: &str, rank: u32) -> Verdict {
         let allowed_from = self.allowed_from[action as usize];
@@ -465,7 +467,7 @@ fn is_default(access: DefaultAccess, action: Action) -> bool {
     action.access_kind().is_some_and(|kind| access.allows(kind))
 }
 
-/// Whether clients may not publish to the topic, whatever their ACLs.
+/// Whether publishing to the topic is forbidden regardless of ACLs.
 fn is_reserved(topic: &str) -> bool {
     topic.starts_with('$')
         && (topic.starts_with("$share")

@@ -1,14 +1,15 @@
-//! Shared subscriptions. Pure.
+//! Authorisation of shared subscriptions. Pure.
 //!
-//! The ACLs for `FILTER` decide about `$share/GROUP/FILTER`. Mosquitto's formats also have *group
-//! ACLs*, whose topics begin with `$share`. These can deny a group, or allow a filter to a group only.
+//! The ACLs for `FILTER` apply to `$share/GROUP/FILTER`. Mosquitto's formats also have *group
+//! ACLs*, whose topics start with `$share`. These can deny a group, or allow a filter for one group
+//! only.
 
 use mqtt_protocol::topic::covers;
 
 use super::Action;
 use crate::record::Acl;
 
-/// The topic or filter that is authorised: that of a subscription has no `$share/GROUP/`.
+/// The topic or filter to authorise, without a subscription's `$share/GROUP/` prefix.
 #[inline(always)]
 pub(super) fn real_filter(action: Action, topic: &str) -> &str {
     match action {
@@ -19,12 +20,12 @@ pub(super) fn real_filter(action: Action, topic: &str) -> &str {
     }
 }
 
-/// The topic filter behind `$share/GROUP/`; `None` without that prefix.
+/// The topic filter after `$share/GROUP/`; `None` without that prefix.
 pub fn after_group(topic: &str) -> Option<&str> {
     Some(topic.strip_prefix("$share/")?.split_once('/')?.1)
 }
 
-/// The filter that a group ACL is about; `None` for other ACLs.
+/// The filter that a group ACL applies to; `None` for other ACLs.
 fn filter_of(acl: &Acl) -> Option<&str> {
     after_group(&acl.topic).or((acl.topic == "$share/#").then_some("#"))
 }
@@ -35,13 +36,13 @@ pub(super) fn reaches_dollar_filters(acl: &Acl) -> bool {
     filter_of(acl).is_some_and(|filter| !acl.allow || filter.starts_with('$'))
 }
 
-/// Whether an exception holds whatever its priority, as in Mosquitto: it is for one group, and the
-/// denial is not that of everything.
+/// Whether an exception applies regardless of priority, as in Mosquitto: it is for a single group,
+/// and the Deny is not a catch-all.
 pub(super) fn needs_no_priority(group: &Acl, denial: &Acl) -> bool {
     denial.topic != "#" && !matches!(group.topic.split('/').nth(1), Some("+" | "#"))
 }
 
-/// Whether a group ACL allows nothing but what `denial` denies, so that it was meant as an exception.
+/// Whether a group ACL allows only a subset of `denial`, which marks it as an intended exception.
 pub(super) fn is_exception(group: &Acl, denial: &Acl) -> bool {
     match denial.acl_type.is_literal() {
         true => group.acl_type.is_literal(),

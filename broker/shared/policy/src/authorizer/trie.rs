@@ -1,16 +1,16 @@
-//! Topic filters with ranks, searched by topic level. Pure.
+//! A trie of ranked topic filters, keyed by topic level. Pure.
 
 use super::Identity;
 use crate::record::Substitution;
 
-/// The rank of no rule.
+/// Sentinel rank: no rule matches.
 pub(super) const UNRANKED: u32 = u32::MAX;
 const ROOT: usize = 0;
 const NO_NODE: usize = usize::MAX;
 const USERNAME: &str = "%u";
 const CLIENT_ID: &str = "%c";
 
-/// What the searched text is.
+/// The kind of search input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Search {
     /// A topic name, to be matched.
@@ -19,7 +19,7 @@ pub(super) enum Search {
     TopicFilter,
 }
 
-/// Filters as a tree of levels. Each node is reached by one sequence of levels only.
+/// A tree of topic filter levels, with exactly one path to each node.
 #[derive(Debug)]
 pub(super) struct Trie {
     nodes: Vec<Node>,
@@ -27,18 +27,18 @@ pub(super) struct Trie {
 
 #[derive(Debug)]
 struct Node {
-    /// Next nodes by the text of the level, sorted.
+    /// Children for literal levels, sorted.
     literals: Vec<(Box<str>, usize)>,
     single_level: usize,
     username: usize,
     client_id: usize,
-    /// Next nodes by levels that hold a name among other text, as in `dev-%c`.
+    /// Children for levels with an embedded placeholder, such as `dev-%c`.
     composed: Vec<(Box<str>, usize)>,
     /// Rank of the filter that ends here.
     end: u32,
-    /// Rank of the filter that goes on with `#`.
+    /// Rank of the filter that continues with `#`.
     multi_level: u32,
-    /// Lowest rank in this node and below: what a search can gain here.
+    /// The lowest rank in this subtree, used to prune searches.
     best: u32,
 }
 
@@ -64,7 +64,7 @@ impl Default for Trie {
 }
 
 impl Trie {
-    /// Adds a valid filter; of equal filters the lowest rank stays.
+    /// Inserts a valid filter. Duplicates keep the lowest rank.
     pub(super) fn insert(&mut self, filter: &str, rank: u32, names: Substitution) {
         let node = self.descend(filter.split('/').take_while(|level| *level != "#"), rank, names);
         let slot = if filter.ends_with('#') { &mut node.multi_level } else { &mut node.end };
@@ -98,7 +98,7 @@ impl Trie {
         self.nodes[ROOT].best == UNRANKED
     }
 
-    /// Whether a filter has a level that stands for a name.
+    /// Whether any filter uses `%u` or `%c`.
     pub(super) fn has_names(&self) -> bool {
         self.nodes.iter().any(|node| {
             node.username != NO_NODE || node.client_id != NO_NODE || !node.composed.is_empty()
@@ -164,13 +164,13 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// Only a filter that itself begins with `$` speaks of such topics.
+    /// Only filters that start with `$` match topics that start with `$`.
     fn visit_dollar_root(&mut self, topic: &str) {
         let (level, rest) = split_level(topic);
         self.visit_literal(ROOT, level, rest);
     }
 
-    /// Looks at a node with the levels that are left; the depth is that of the deepest filter.
+    /// Visits a node with the remaining levels. The deepest filter bounds the recursion.
     fn visit(&mut self, at: usize, levels: Option<&str>) {
         let node = &self.trie.nodes[at];
         if node.best >= self.best {
@@ -213,8 +213,8 @@ impl Walk<'_> {
     }
 }
 
-/// The first level, and the levels after it if there are any. Levels are short, so a plain loop
-/// beats a search that prepares itself first.
+/// Splits off the first level. Levels are short, so a plain loop is faster than a search with
+/// set-up costs.
 fn split_level(levels: &str) -> (&str, Option<&str>) {
     match levels.bytes().position(|byte| byte == b'/') {
         Some(at) => (&levels[..at], Some(&levels[at + 1..])),
@@ -222,7 +222,7 @@ fn split_level(levels: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// What is left of the levels after the name, which may span several of them.
+/// Strips `name`, which may span several levels, and returns the remaining levels.
 fn strip_name<'a>(levels: &'a str, name: &str) -> Option<Option<&'a str>> {
     if !is_substitutable(name) {
         return None;
@@ -231,7 +231,7 @@ fn strip_name<'a>(levels: &'a str, name: &str) -> Option<Option<&'a str>> {
     if rest.is_empty() { Some(None) } else { rest.strip_prefix('/').map(Some) }
 }
 
-/// What is left of the levels after a text in which `%u` and `%c` stand for names.
+/// Strips a pattern with embedded `%u` or `%c`, and returns the remaining levels.
 fn strip_composed<'a>(
     mut levels: &'a str,
     mut text: &str,
@@ -256,8 +256,8 @@ fn strip_composed<'a>(
     if levels.is_empty() { Some(None) } else { levels.strip_prefix('/').map(Some) }
 }
 
-/// Whether `%u` or `%c` may stand for the name: one that is empty, holds a wildcard or is nothing
-/// but separators would match more than itself.
+/// Whether the name is safe to substitute for `%u` or `%c`. One that is empty, contains a wildcard
+/// or has only separators would match too much.
 pub(super) fn is_substitutable(name: &str) -> bool {
     !mqtt_protocol::topic::has_wildcard(name) && name.bytes().any(|byte| byte != b'/')
 }

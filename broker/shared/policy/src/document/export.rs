@@ -8,12 +8,12 @@ use crate::record::{
 };
 use crate::snapshot::Policy;
 
-/// Which Mosquitto the document is for.
+/// The Mosquitto version that the document targets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum DocumentForm {
-    /// 2.0: `password`, `salt` and `iterations`. Other hashes than `$7$` are written as for 2.1;
-    /// 2.0 ignores them, so those clients can't log in there. `allowwildcardsubs` is written only
-    /// where it is false. 2.1 reads this form too.
+    /// 2.0: `password`, `salt` and `iterations`. Hashes other than `$7$` use the 2.1 format, which
+    /// 2.0 ignores, so those clients cannot log in there. `allowwildcardsubs` is written only if
+    /// false. 2.1 also reads this format.
     #[default]
     V2_0,
     /// 2.1: `encoded_password`, `allowwildcardsubs`.
@@ -25,7 +25,7 @@ pub fn export(policy: &Policy, form: DocumentForm) -> String {
     export_at(policy, form, None)
 }
 
-/// As [`export`], with a `changeIndex`. Mosquitto 2.0 ignores that.
+/// Like [`export`], but adds a `changeIndex`, which Mosquitto 2.0 ignores.
 pub fn export_at(policy: &Policy, form: DocumentForm, change_index: Option<u64>) -> String {
     let settings = policy.settings();
     let document = Document {
@@ -82,7 +82,7 @@ fn client_entry(client: &Client, form: DocumentForm) -> ClientEntry<'_> {
     entry
 }
 
-/// A role in the words of a document.
+/// Converts a role to its document representation.
 pub fn role_entry(role: &Role, form: DocumentForm) -> RoleEntry<'_> {
     RoleEntry {
         rolename: &role.name,
@@ -94,7 +94,7 @@ pub fn role_entry(role: &Role, form: DocumentForm) -> RoleEntry<'_> {
     }
 }
 
-/// Held roles in the words of a document.
+/// Converts role assignments to their document representation.
 pub fn assignments(roles: &[RoleAssignment]) -> Vec<Assignment<'_>> {
     roles.iter().map(|role| Assignment { rolename: &role.name, priority: role.priority }).collect()
 }
@@ -238,7 +238,7 @@ impl<'a> From<&'a Acl> for AclEntry<'a> {
     }
 }
 
-// serde hands references to the predicates.
+// serde passes references to these predicates.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature that serde calls")]
 fn is_false(flag: &bool) -> bool {
     !flag

@@ -4,13 +4,13 @@ use serde_json::{Map, Value};
 
 use crate::record::clamp_priority;
 
-/// A field by its name in any case, as Mosquitto's parser finds it.
+/// Looks up a field case-insensitively, as Mosquitto's parser does.
 pub fn field<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     let any_case = || object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
     object.get(name).or_else(|| any_case().map(|(_, value)| value))
 }
 
-/// A field that is a string.
+/// Reads a string field.
 pub fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
     field(object, name).and_then(Value::as_str)
 }
@@ -20,7 +20,7 @@ pub(super) fn texts(object: &Map<String, Value>) -> (String, String) {
     (owned("textname"), owned("textdescription"))
 }
 
-/// The objects of a list, each with its place there.
+/// The objects in a list, with their indices.
 pub fn objects<'a>(
     object: &'a Map<String, Value>,
     name: &str,
@@ -32,7 +32,7 @@ pub fn objects<'a>(
 
 /// The field `priority`, clamped.
 pub fn priority(object: &Map<String, Value>, unset: i32) -> i32 {
-    // As a float, so that a number too large for an integer is clamped as any other.
+    // Read as a float, so that numbers too large for an integer are clamped too.
     let number = field(object, "priority").and_then(Value::as_f64);
     number.map_or(unset, |number| clamp_priority(number as i64))
 }
@@ -42,7 +42,7 @@ pub fn allows(acl: &Map<String, Value>) -> bool {
     flag(acl, "allow").unwrap_or(false)
 }
 
-/// A field that is a boolean.
+/// Reads a boolean field.
 pub fn flag(object: &Map<String, Value>, name: &str) -> Option<bool> {
     field(object, name).and_then(Value::as_bool)
 }

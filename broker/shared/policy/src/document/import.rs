@@ -1,5 +1,5 @@
-//! Reads a dynamic-security document. Entries that make no sense are skipped, as Mosquitto does,
-//! but they are told of. Pure.
+//! Parses a dynamic-security document. Invalid entries are skipped, as in Mosquitto, and reported.
+//! Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,13 @@ use crate::record::{
     PRIORITY_UNSET, Quotas, Record, RecordKey, Role, RoleAssignment, Settings,
 };
 
-/// The document is not what it should be as a whole.
+/// An error that makes the whole document unreadable.
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {
     /// It is not JSON.
     #[error("the dynamic-security document is not valid JSON")]
     NotJson {
-        /// Where and why.
+        /// The parse error.
         source: serde_json::Error,
     },
     /// It is JSON, but not an object.
@@ -30,35 +30,35 @@ pub enum DocumentError {
     NotAnObject,
 }
 
-/// What a document holds.
+/// The contents of an imported document.
 #[derive(Debug, Default)]
 pub struct Imported {
     /// Its records, the settings first.
     pub records: Vec<Record>,
-    /// What was left out.
+    /// The skipped entries.
     pub skipped: Vec<SkippedEntry>,
-    /// ACLs that were kept, but have a [mistaken placeholder](Mistake).
+    /// ACLs that were kept, but have an [invalid placeholder](Mistake).
     pub mistaken: Vec<SkippedEntry>,
-    /// The paths of all ACLs that deny, and of their roles. A skipped ACL among them still denies.
+    /// The paths of all Deny ACLs and of their roles. A skipped Deny is still enforced.
     pub denials: BTreeSet<String>,
-    /// The form that its passwords have.
+    /// The document format, detected from its passwords.
     pub form: DocumentForm,
     /// The number of commands that have changed it.
     pub change_index: u64,
 }
 
-/// An entry that was left out, or a part of it.
+/// An entry that was fully or partly skipped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SkippedEntry {
-    /// Where it stands, for [`line_of`](super::line_of): as `clients/3`.
+    /// The entry's path for [`line_of`](super::line_of), such as `clients/3`.
     pub path: String,
-    /// Which one, as `clients[3]` or `role "pumps"`.
+    /// The entry's label, such as `clients[3]` or `role "pumps"`.
     pub entry: String,
-    /// Why.
+    /// Why it was skipped.
     pub reason: String,
 }
 
-/// Reads a document of either form.
+/// Parses a document in either format.
 ///
 /// # Errors
 /// The document as a whole is unreadable; a single bad entry is skipped instead.
@@ -83,7 +83,7 @@ pub fn import(json: &str) -> Result<Imported, DocumentError> {
 
 type JsonType = (&'static str, fn(&Value) -> bool);
 
-/// Mosquitto reads a value of another type as the default, which these values mean anyway.
+/// Mosquitto treats a value of another type as the default, which these values mean anyway.
 const FALSE_BY_DEFAULT: JsonType =
     ("true or false", |it| it.is_boolean() || *it == 0 || *it == "false");
 const TRUE_BY_DEFAULT: JsonType =
@@ -97,7 +97,7 @@ struct Reader {
     roles: BTreeMap<String, Role>,
     clients: BTreeMap<String, Client>,
     groups: BTreeMap<String, Group>,
-    /// Where each record stands.
+    /// The document path of each record.
     places: BTreeMap<RecordKey, String>,
     skipped: Vec<SkippedEntry>,
     mistaken: Vec<SkippedEntry>,
@@ -109,7 +109,7 @@ impl Reader {
         self.skipped.push(SkippedEntry { path, entry, reason: reason.to_string() });
     }
 
-    /// Reports a field of the wrong JSON type. Read as absent, it would lift a restriction.
+    /// Reports a field of the wrong JSON type. Treating it as absent would remove a restriction.
     fn is_mistyped(
         &mut self,
         path: &str,
@@ -130,7 +130,7 @@ impl Reader {
             let path = format!("roles/{index}");
             if let Some(first) = self.roles.get_mut(&name) {
                 objects(entry, "acls").for_each(|(_, acl)| keep_denial(&mut first.acls, acl));
-                self.skip(&path, format!("role {name:?}"), "there is another one with this name");
+                self.skip(&path, format!("role {name:?}"), "another entry has the same name");
                 continue;
             }
             let mut role = Role::new(name.clone());
@@ -176,7 +176,7 @@ impl Reader {
                 }
                 acls.push(acl);
             } else {
-                self.skip(&path, what, "the role has another one with this acltype and topic");
+                self.skip(&path, what, "the role has another ACL with this acltype and topic");
                 keep_denial(&mut acls, entry);
             }
         }
@@ -188,7 +188,7 @@ impl Reader {
             let Some(username) = self.name(entry, "clients", "username", index) else { continue };
             let (path, what) = (format!("clients/{index}"), format!("client {username:?}"));
             if self.clients.contains_key(&username) {
-                self.skip(&path, what, "there is another one with this name");
+                self.skip(&path, what, "another entry has the same name");
                 continue;
             }
             let mut client = Client { username: username.clone(), ..Client::default() };
@@ -253,7 +253,7 @@ impl Reader {
                 }
             }
             Err(error) => {
-                // They restrict the client, so it must not be let in without them.
+                // These fields restrict the client, so it must not log in without them.
                 client.disabled = true;
                 self.skip(path, format!("{what}, dunlin (so the client is disabled)"), error);
             }
@@ -274,7 +274,7 @@ impl Reader {
                 assignments.push(RoleAssignment { name: name.to_owned(), priority });
             } else {
                 let path = format!("{path}/roles/{index}");
-                self.skip(&path, what, format!("it names the role {name:?}, which is not there"));
+                self.skip(&path, what, format!("the role {name:?} does not exist"));
             }
         }
         assignments
@@ -285,7 +285,7 @@ impl Reader {
             let Some(name) = self.name(entry, "groups", "groupname", index) else { continue };
             let (path, what) = (format!("groups/{index}"), format!("group {name:?}"));
             if self.groups.contains_key(&name) {
-                self.skip(&path, what, "there is another one with this name");
+                self.skip(&path, what, "another entry has the same name");
                 continue;
             }
             for key in ["roles", "clients"] {
@@ -302,7 +302,7 @@ impl Reader {
                     self.skip(
                         &format!("{path}/clients/{member_index}"),
                         &what,
-                        format!("it names the client {username:?}, which is not there"),
+                        format!("the client {username:?} does not exist"),
                     );
                 }
             }
@@ -312,7 +312,7 @@ impl Reader {
     }
 
     fn read_settings(&mut self, document: &Map<String, Value>) -> Settings {
-        // A document that does not say grants nothing.
+        // Unspecified default access means deny.
         let mut default_access = DefaultAccess {
             publish_client_send: false,
             publish_client_receive: false,
@@ -330,7 +330,7 @@ impl Reader {
             self.skip(
                 "anonymousGroup",
                 "anonymousGroup",
-                format!("the group {name:?} is not there"),
+                format!("the group {name:?} does not exist"),
             );
         }
         Settings { default_access, anonymous_group, ..Settings::default() }
@@ -380,7 +380,7 @@ impl Reader {
     }
 }
 
-/// The object `dunlin` of a client.
+/// A client's `dunlin` object.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Extras {

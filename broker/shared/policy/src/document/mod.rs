@@ -1,9 +1,8 @@
-//! The policy as one dynamic-security document: the JSON file of Mosquitto's plugin. Pure.
+//! Import and export of the JSON document used by Mosquitto's dynamic-security plugin. Pure.
 //!
-//! Both forms are read: that of Mosquitto 2.0, where a client has `password`, `salt` and
-//! `iterations`, and that of 2.1, with `encoded_password` and `allowwildcardsubs`. What Mosquitto
-//! does not know (several client identifiers, certificates, quotas) stands in an object `dunlin`
-//! within the client, which Mosquitto ignores.
+//! Two formats are read: Mosquitto 2.0 (`password`, `salt` and `iterations`) and 2.1
+//! (`encoded_password` and `allowwildcardsubs`). Features that Mosquitto lacks (multiple client
+//! IDs, certificates, quotas) are stored in each client's `dunlin` object, which Mosquitto ignores.
 
 mod export;
 pub mod fields;

@@ -1,10 +1,10 @@
-//! On which line of a JSON text a value stands. Pure.
+//! Finds the line number of a value in JSON text. Pure.
 //!
-//! The JSON library forgets that once it has read the text. This walks a text that is known to be
-//! valid, and only when something is to be said of a value.
+//! The JSON parser discards positions. This module rescans text that is known to be valid, and runs
+//! only when a diagnostic needs a line number.
 
-/// The line, from 1, of the value that a path leads to: names of an object's fields in any case, and
-/// places in an array, as in `clients/3`. Where there is none, the line of the nearest value around.
+/// Returns the 1-based line of the value at `path`, which consists of case-insensitive field names
+/// and array indices, as in `clients/3`. Falls back to the nearest enclosing value.
 pub fn line_of(json: &str, path: &str) -> u32 {
     let mut walk = Walk { text: json.as_bytes(), at: 0 };
     for step in path.split('/').filter(|step| !step.is_empty()) {
@@ -19,7 +19,7 @@ pub fn line_of(json: &str, path: &str) -> u32 {
     u32::try_from(lines + 1).unwrap_or(u32::MAX)
 }
 
-/// A place in a text.
+/// A cursor into JSON text.
 struct Walk<'a> {
     text: &'a [u8],
     at: usize,
@@ -39,7 +39,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Goes to a member of the object or array that begins here; `false` if it has none like this.
+    /// Moves to a member of the object or array at the cursor; `false` if there is no such member.
     fn enter(&mut self, step: &str) -> bool {
         self.blanks();
         let is_object = self.peek() == Some(b'{');
@@ -71,7 +71,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Passes one value.
+    /// Skips one value.
     fn skip(&mut self) {
         let mut depth = 0_usize;
         loop {

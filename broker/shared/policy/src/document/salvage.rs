@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use super::fields::{allows, field, priority, text};
 use crate::record::{Acl, AclType};
 
-/// Adds to `acls` what the skipped `entry` may have been meant to deny.
+/// Adds to `acls` the Deny ACLs that the skipped `entry` may have intended.
 pub(super) fn keep_denial(acls: &mut Vec<Acl>, entry: &Map<String, Value>) {
     if allows(entry) || field(entry, "acltype").or_else(|| field(entry, "topic")).is_none() {
         return;

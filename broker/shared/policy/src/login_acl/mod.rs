@@ -1,6 +1,6 @@
 //! The ACL that an identity provider returns with a login, in EMQX's format. Pure.
 //!
-//! Its rules are part of the [stored user name](crate::outside), so every broker applies them to the
+//! Its rules are part of the [stored username](crate::outside), so every broker applies them to the
 //! client's session, will and delayed messages. The first matching rule decides.
 
 mod parse;
@@ -18,7 +18,7 @@ pub use parse::{InvalidAcl, parse};
 
 const USERNAME: &str = "${username}";
 const CLIENT_ID: &str = "${clientid}";
-/// The longest value of a placeholder. It bounds the memory that a client can claim by its names.
+/// Maximum length of a placeholder value. Bounds the memory that long client names can consume.
 const VALUE_BYTES_MAX: usize = 256;
 
 /// A set of PUBLISH or SUBSCRIBE flags: bits 0 to 2 are the QoS levels, and 3 to 5 the same with RETAIN.
@@ -77,7 +77,7 @@ impl LoginRule {
         }
     }
 
-    /// Whether the rule decides about receiving some topic that `filter` matches.
+    /// Whether the rule applies to receiving any topic that `filter` matches.
     fn overlaps(&self, filter: &str) -> bool {
         let (mut own, mut other) = (self.topic().split('/'), filter.split('/'));
         if !agree_on_dollar(self.topic(), filter)
@@ -94,8 +94,9 @@ impl LoginRule {
         }
     }
 
-    /// Replaces the placeholders. A value that is no plain topic level never widens access: it removes
-    /// an allow rule, and a deny rule covers at least the topics that the value could name.
+    /// Substitutes the placeholders. A value that is not a plain topic level never widens access:
+    /// an allow rule is dropped, and a deny rule covers at least the topics that the value could
+    /// match.
     fn bound(&self, username: &str, client_id: &str) -> Option<Self> {
         let Topics::Filter(filter) = &self.on else { return Some(self.clone()) };
         let mut levels = Vec::new();
@@ -163,7 +164,7 @@ pub(crate) fn as_role(user: &OutsideUser) -> Role {
     Role { acls, substitution, ..Role::new(role_name(user)) }
 }
 
-/// The ACL of one client, with its names in place of the placeholders.
+/// A client's login ACL, with placeholders substituted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct LoginAcl {
     role: String,
@@ -188,7 +189,8 @@ impl LoginAcl {
         })
     }
 
-    /// The rule that allows one of these `flags` or denies the last of them, and whether it allows.
+    /// Finds the rule that allows any of `flags` or denies the last remaining one, and its
+    /// decision.
     pub(crate) fn decide(&self, action: Action, topic: &str, flags: Flags) -> Option<(u32, bool)> {
         let checks_overlap = action == Action::Subscribe && flags != ANY_FLAGS;
         let mut undecided = flags;
@@ -206,8 +208,8 @@ impl LoginAcl {
         None
     }
 
-    /// Whether a wider filter would get around this deny rule. Deliveries are checked by topic alone,
-    /// so they pass if the topic is allowed at another QoS.
+    /// Whether a wider filter would bypass this deny rule. Deliveries are checked by topic only, so
+    /// they pass if the topic is allowed at another QoS.
     fn is_evaded(&self, at: usize, filter: &str, flags: Flags) -> bool {
         let denial = &self.rules[at];
         let allows_other_qos = |rule: &LoginRule| {

@@ -1,4 +1,4 @@
-//! Reads both of EMQX's formats. Anything that can't be enforced is an error. Pure.
+//! Parses both of EMQX's login ACL formats, and rejects rules that cannot be enforced. Pure.
 
 use mqtt_protocol::topic::validate_filter;
 use serde_json::{Map, Value};
@@ -7,16 +7,16 @@ use super::{ANY_FLAGS, CLIENT_ID, Flags, LoginRule, Topics, USERNAME};
 use crate::Substitution;
 use crate::placeholder::Mistake;
 
-/// Most topics of one ACL. A decision reads them in order.
+/// Maximum topics per ACL. Each check scans them linearly.
 const RULES_MAX: usize = 512;
 const KEYS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
-/// These are removed before a topic is authorised, so a rule with one would never match.
+/// These prefixes are stripped before authorisation, so a rule with one would never match.
 const PREFIXES: [&str; 4] = ["$share/", "$queue/", "$delayed/", "$stream/"];
 
-/// Why an ACL can't be enforced. The message quotes nothing of it.
+/// Why an ACL cannot be enforced. The message includes no ACL content.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidAcl {
-    /// It has neither format.
+    /// The ACL matches neither format.
     #[error("acl must be a list of rules, or an object with only the lists pub, sub and all")]
     Format,
     /// It has too many topics.
@@ -27,14 +27,14 @@ pub enum InvalidAcl {
     Entry {
         /// Such as `[2]` or `.pub[0]`.
         path: String,
-        /// What to change.
+        /// A description of the problem.
         problem: &'static str,
     },
 }
 
 type Parsed<T> = Result<T, &'static str>;
 
-/// Reads the value of `acl`: a list of rules, or the legacy object, which denies all that it doesn't list.
+/// Parses `acl`: a list of rules, or the legacy object, which denies all unlisted topics.
 ///
 /// # Errors
 /// [`InvalidAcl`].
@@ -93,7 +93,7 @@ fn rules_of(entry: &Map<String, Value>) -> Parsed<Vec<LoginRule>> {
     let list = match (field("topic"), field("topics")) {
         (Some(topic), None) => std::slice::from_ref(topic),
         (None, Some(Value::Array(list))) => list.as_slice(),
-        _ => return Err("give either topic, or a list as topics"),
+        _ => return Err("specify either topic or a topics list"),
     };
     let (publish, subscribe) = (publish & qos & retain, subscribe & qos);
     list.iter()
@@ -130,7 +130,7 @@ fn topics(value: &Value) -> Parsed<Topics> {
     let filter = literal.unwrap_or(text);
     validate_filter(filter).map_err(|_| "a topic must be a valid topic filter")?;
     if PREFIXES.iter().any(|prefix| filter.starts_with(prefix)) {
-        return Err("name the topic without $share, $queue, $delayed or $stream");
+        return Err("specify the topic without $share, $queue, $delayed or $stream");
     }
     if literal.is_some() {
         return Ok(Topics::Eq(filter.to_owned()));

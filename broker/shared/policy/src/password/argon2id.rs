@@ -1,5 +1,5 @@
-//! `$argon2id$v=19$m=..,t=..,p=..$<salt>$<hash>`: the PHC string of Argon2id, Argon2i and Argon2d.
-//! Pure.
+//! Argon2id, Argon2i and Argon2d hashes in PHC format:
+//! `$argon2id$v=19$m=..,t=..,p=..$<salt>$<hash>`. Pure.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use subtle::ConstantTimeEq as _;
@@ -7,18 +7,18 @@ use subtle::ConstantTimeEq as _;
 use super::PasswordError;
 use super::encoding::{check_salt, decode_unpadded, encode_unpadded};
 
-/// Most memory a verification may take, in KiB.
+/// Maximum memory per verification, in KiB.
 pub const MEMORY_KIB_MAX: u32 = 262_144;
-/// Most passes over that memory, and most lanes.
+/// Maximum number of passes, and of lanes.
 pub const PASSES_MAX: u32 = 16;
 
 const VERSION: &str = "v=19";
 const HASH_BYTES: usize = 32;
 const HASH_BYTES_READ: std::ops::RangeInclusive<usize> = 16..=64;
-/// Salts of other makers may be shorter than ours. Spec: RFC 9106 section 3.1.
+/// Imported salts may be shorter than generated ones. Spec: RFC 9106 section 3.1.
 const SALT_BYTES_READ: std::ops::RangeInclusive<usize> = 8..=64;
 
-/// What a verification costs.
+/// Argon2 cost parameters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Argon2Cost {
     /// Memory in KiB, at least eight per lane, at most [`MEMORY_KIB_MAX`].
@@ -30,7 +30,7 @@ pub struct Argon2Cost {
 }
 
 impl Default for Argon2Cost {
-    /// The smaller of the OWASP recommendations, so that a pool can bear a reconnect storm.
+    /// The smaller OWASP recommendation, so that the thread pool can handle a reconnect storm.
     fn default() -> Self {
         Self { memory_kib: 19_456, passes: 2, lanes: 1 }
     }
@@ -60,7 +60,7 @@ pub(super) struct Argon2Hash {
 }
 
 impl Argon2Hash {
-    /// Reads the text after the name of the algorithm.
+    /// Parses the text after the algorithm name.
     pub(super) fn parse(algorithm: Algorithm, text: &str) -> Result<Self, PasswordError> {
         let mut parts = text.split('$');
         let (Some(VERSION), Some(params), Some(salt), Some(hash), None) =

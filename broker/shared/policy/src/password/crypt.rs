@@ -4,13 +4,13 @@ use sha_crypt::{PasswordVerifier, ShaCrypt};
 
 use super::{PasswordError, check_cost};
 
-/// Highest cost of bcrypt; about two seconds of work.
+/// Maximum bcrypt cost; about two seconds of work.
 const BCRYPT_COST_MAX: u32 = 15;
-/// Most rounds of SHA-512-crypt.
+/// Maximum SHA-512-crypt rounds.
 const ROUNDS_MAX: u32 = 1_000_000;
 /// The work of SHA-512-crypt grows with the square of the password's length.
 const PASSWORD_BYTES_MAX: usize = 256;
-/// Characters of its checksum. Mosquitto's `$6$` has 88.
+/// Length of a SHA-512-crypt checksum. Mosquitto's `$6$` has 88 characters.
 const CHECKSUM_LENGTH: usize = 86;
 
 pub(super) fn is_bcrypt(text: &str) -> bool {

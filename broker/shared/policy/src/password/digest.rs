@@ -1,10 +1,10 @@
-//! Hashes with a hexadecimal digest: the salted ones of EMQX, and Django's `bcrypt_sha256$`. Pure.
+//! Hashes based on a hexadecimal digest: EMQX's salted hashes and Django's `bcrypt_sha256$`. Pure.
 
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq as _;
 
-/// Begins `$salted$<digest>$<salt>`, which joins the two columns of EMQX.
+/// Prefix of `$salted$<digest>$<salt>`, which combines EMQX's two columns.
 pub(super) const LABEL: &str = "$salted$";
 pub(super) const BCRYPT_LABEL: &str = "bcrypt_sha256$";
 
@@ -14,7 +14,7 @@ pub(super) fn with_salt(digest: &str, salt: &str) -> Option<String> {
     (is_digest && !salt.is_empty()).then(|| format!("{LABEL}{}${salt}", digest.to_lowercase()))
 }
 
-/// EMQX puts the salt before or behind the password, and the row doesn't say which.
+/// Tries the salt as both prefix and suffix, because EMQX's rows do not record its position.
 pub(super) fn verify(password: &[u8], text: &str) -> bool {
     let Some((digest, salt)) = text[LABEL.len()..].split_once('$') else { return false };
     let hex = if digest.len() == 64 { hex::<Sha256> } else { hex::<Sha512> };

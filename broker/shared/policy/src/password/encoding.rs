@@ -1,4 +1,4 @@
-//! Base 64 as the hash forms use it: with padding in Mosquitto's own, without in PHC strings. Pure.
+//! Base64 for password hashes: padded in Mosquitto's formats, unpadded in PHC strings. Pure.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};

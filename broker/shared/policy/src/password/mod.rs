@@ -1,5 +1,5 @@
-//! Password hashes of Mosquitto (`$7$`, `$6$`, `$argon2id$`) and of other systems. Pure: salts are
-//! given.
+//! Password hashes of Mosquitto (`$7$`, `$6$`, `$argon2id$`) and other systems. Pure: the caller
+//! supplies salts.
 
 mod argon2id;
 mod crypt;
@@ -21,85 +21,85 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use argon2id::{Argon2Cost, MEMORY_KIB_MAX, PASSES_MAX};
 pub use pbkdf2_sha512::{GENERATED_ITERATIONS, ITERATIONS_MAX, MOSQUITTO_ITERATIONS};
 
-/// Most PBKDF2 iterations that a worker should spend on one connection; some 50 microseconds.
+/// Maximum PBKDF2 iterations to verify inline on a worker; about 50 microseconds.
 pub const INLINE_ITERATIONS_MAX: u32 = 32;
-/// Shortest salt that a hash is made with, in bytes.
+/// Minimum salt length for new hashes, in bytes.
 pub const SALT_BYTES_MIN: usize = 12;
-/// Longest text of a hash, in bytes.
+/// Maximum length of an encoded hash, in bytes.
 pub const HASH_TEXT_BYTES_MAX: usize = 512;
 
-/// Why a hash was not read or not made.
+/// Why a hash could not be parsed or created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordError {
-    /// Neither of the three forms.
-    #[error("the password hash is not $7$, $6$ or $argon2id$; write one of these forms")]
+    /// Not one of Mosquitto's three formats.
+    #[error("the password hash is not $7$, $6$ or $argon2id$; use one of these formats")]
     UnknownForm,
-    /// None of the forms of [`PasswordHash::parse_any`].
+    /// Not a format that [`PasswordHash::parse_any`] supports.
     #[error(
-        "the password hash is not bcrypt, Argon2, PBKDF2, $7$ or $6$; write one of these forms"
+        "the password hash is not bcrypt, Argon2, PBKDF2, $7$ or $6$; use one of these formats"
     )]
     UnknownForeignForm,
-    /// A part is missing or is not what it should be.
+    /// A part of the hash is missing or invalid.
     #[error("the password hash is malformed: check its {part}")]
     Malformed {
-        /// Which part.
+        /// The invalid part.
         part: &'static str,
     },
-    /// It would take more time or memory than the broker grants.
+    /// Verification would exceed the broker's time or memory limit.
     #[error("the password hash costs too much to verify: lower its {part} to at most {max}")]
     TooCostly {
-        /// Which parameter.
+        /// The excessive parameter.
         part: &'static str,
-        /// The most that is granted.
+        /// The maximum allowed value.
         max: u32,
     },
     /// The salt is too short or too long.
-    #[error("the salt has {bytes} bytes; give between {SALT_BYTES_MIN} and 64")]
+    #[error("the salt has {bytes} bytes; it must have between {SALT_BYTES_MIN} and 64")]
     SaltLength {
         /// Its length.
         bytes: usize,
     },
-    /// SCRAM can't take the password.
+    /// The password is not valid for SCRAM.
     #[error(
-        "the password is not UTF-8, or holds characters that SASLprep (RFC 4013) prohibits; choose one without them for SCRAM"
+        "a SCRAM password must be UTF-8 and must not contain characters that SASLprep (RFC 4013) prohibits"
     )]
     NotPreparable,
 }
 
-/// How much work a verification is.
+/// The cost class of a password verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VerificationCost {
-    /// Microseconds: verify where you are.
+    /// Microseconds: verify on the calling thread.
     Inline,
-    /// Milliseconds: verify on a pool beside the workers.
+    /// Milliseconds: verify on a separate thread pool.
     Pool,
 }
 
-/// The hash of a password, checked for its form. Its text is secret: never shown by `Debug`.
+/// A well-formed password hash. It is secret, and redacted in debug output.
 #[derive(Clone, PartialEq, Eq, Hash, schemars::JsonSchema)]
 #[schemars(with = "String")]
 pub struct PasswordHash(Arc<str>);
 
 impl PasswordHash {
-    /// Reads a hash in one of Mosquitto's forms, which brokers of every version know.
+    /// Parses a hash in one of Mosquitto's formats, which all broker versions support.
     ///
     /// # Errors
-    /// It is of no known form, malformed, or too costly to verify.
+    /// The hash has an unknown format, is malformed, or is too costly to verify.
     pub fn parse(text: &str) -> Result<Self, PasswordError> {
         Form::parse(text).map(|_| Self(text.into()))
     }
 
-    /// Reads a hash as [`parse`](Self::parse) does, or bcrypt, Argon2i, Argon2d, SHA-512-crypt, or
-    /// PBKDF2 of Django, passlib, PHC strings and mosquitto-go-auth.
+    /// Like [`parse`](Self::parse), but also accepts bcrypt, Argon2i, Argon2d, SHA-512-crypt, and
+    /// PBKDF2 in the Django, passlib, PHC and mosquitto-go-auth formats.
     ///
     /// # Errors
-    /// It is of no known form, malformed, or too costly to verify.
+    /// The hash has an unknown format, is malformed, or is too costly to verify.
     pub fn parse_any(text: &str) -> Result<Self, PasswordError> {
         Form::parse_any(text).map(|_| Self(text.into()))
     }
 
-    /// As [`parse_any`](Self::parse_any), but the salt of a `PBKDF2$` hash is text. The result has
-    /// that salt in base 64.
+    /// Like [`parse_any`](Self::parse_any), but treats the salt of a `PBKDF2$` hash as plain text
+    /// and re-encodes it in Base64.
     ///
     /// # Errors
     /// As `parse_any`.
@@ -107,10 +107,10 @@ impl PasswordHash {
         Self::parse_any(pbkdf2_foreign::encode_text_salt(text).as_deref().unwrap_or(text))
     }
 
-    /// Reads a hash of a source of identity: as [`parse_any`](Self::parse_any) does, or with the label
-    /// of Spring or Django in front. `salt` is that of EMQX, whose hash is a hexadecimal digest.
+    /// Parses a hash from an identity provider. Like [`parse_any`](Self::parse_any), but also
+    /// accepts a Spring or Django prefix. `salt` is for EMQX's hexadecimal digests.
     ///
-    /// No record can hold the result, because brokers of earlier versions would not read it.
+    /// The result cannot be stored in a record, because older brokers could not parse it.
     ///
     /// # Errors
     /// As `parse_any`.
@@ -123,14 +123,13 @@ impl PasswordHash {
         Form::parse_outside(&text).map(|_| ()).map(|()| Self(text.into()))
     }
 
-    /// Whether [`parse`](Self::parse) reads it. Any other hash needs feature level 4 in a record.
+    /// Whether [`parse`](Self::parse) accepts it. Records with other hashes need feature level 4.
     pub fn is_mosquitto_form(&self) -> bool {
         Form::parse(&self.0).is_ok()
     }
 
-    /// The `$7$` hash of a password: PBKDF2 with HMAC-SHA-512. With
-    /// [`GENERATED_ITERATIONS`] for passwords of 160 random bits, [`MOSQUITTO_ITERATIONS`] or more
-    /// for others.
+    /// Creates a `$7$` hash (PBKDF2 with HMAC-SHA-512). Use [`GENERATED_ITERATIONS`] for passwords
+    /// of 160 random bits, and at least [`MOSQUITTO_ITERATIONS`] for others.
     ///
     /// # Errors
     /// `SaltLength`; `TooCostly` if `iterations` is above [`ITERATIONS_MAX`]; `Malformed` if 0.
@@ -142,7 +141,7 @@ impl PasswordHash {
         pbkdf2_sha512::create(password, salt, iterations).map(|text| Self(text.into()))
     }
 
-    /// The `$argon2id$` hash of a password, for those that people choose.
+    /// Creates an `$argon2id$` hash, intended for user-chosen passwords.
     ///
     /// # Errors
     /// `SaltLength`; `TooCostly` or `Malformed` if a parameter is out of range.
@@ -150,7 +149,7 @@ impl PasswordHash {
         argon2id::create(password, salt, cost).map(|text| Self(text.into()))
     }
 
-    /// Whether this is the password. Takes as long for a wrong one as for the right one.
+    /// Verifies a password. The time taken does not depend on whether it is correct.
     pub fn verify(&self, password: &[u8]) -> bool {
         match Form::parse_outside(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) => form.verify(password),
@@ -165,7 +164,7 @@ impl PasswordHash {
         }
     }
 
-    /// How much work [`verify`](Self::verify) is.
+    /// The cost class of [`verify`](Self::verify).
     pub fn cost(&self) -> VerificationCost {
         match Form::parse_outside(&self.0) {
             Ok(Form::Pbkdf2Sha512(form)) if form.iterations > INLINE_ITERATIONS_MAX => {
@@ -178,13 +177,13 @@ impl PasswordHash {
         }
     }
 
-    /// The hash's text, to be stored. Secret.
+    /// The encoded hash, for storage. Secret.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// A hash taken apart.
+/// A parsed hash.
 enum Form {
     Pbkdf2Sha512(pbkdf2_sha512::Pbkdf2Sha512),
     Sha512(sha512::SaltedSha512),

@@ -1,4 +1,4 @@
-//! PBKDF2 as Django, passlib, PHC strings and mosquitto-go-auth write it. Pure.
+//! PBKDF2 hashes in the Django, passlib, PHC and mosquitto-go-auth formats. Pure.
 
 use sha2::{Sha256, Sha512};
 use subtle::ConstantTimeEq as _;
@@ -6,11 +6,11 @@ use subtle::ConstantTimeEq as _;
 use super::encoding::{decode, decode_unpadded, encode};
 use super::{PasswordError, check_cost};
 
-/// Most iterations over all blocks of the key. Django's default has passed a million.
+/// Maximum iterations summed over all key blocks. Django's default exceeds one million.
 const ITERATIONS_MAX: u32 = 4_000_000;
 const KEY_BYTES: std::ops::RangeInclusive<usize> = 16..=256;
 
-/// Fills a key from password, salt and iterations.
+/// Derives a key from a password, salt and iteration count.
 type Derive = fn(&[u8], &[u8], u32, &mut [u8]);
 
 pub(super) struct Pbkdf2 {
@@ -75,7 +75,7 @@ impl Pbkdf2 {
     }
 }
 
-/// Rewrites a `PBKDF2$` hash whose salt is text, so that its salt is base 64.
+/// Re-encodes the plain-text salt of a `PBKDF2$` hash in Base64.
 pub(super) fn encode_text_salt(text: &str) -> Option<String> {
     let (digest, rest) = text.strip_prefix("PBKDF2$")?.split_once('$')?;
     let (iterations, rest) = rest.split_once('$')?;

@@ -1,4 +1,4 @@
-//! `$7$<iterations>$<salt>$<hash>`: PBKDF2 with HMAC-SHA-512, as Mosquitto makes it. Pure.
+//! Mosquitto's PBKDF2-HMAC-SHA-512 hashes: `$7$<iterations>$<salt>$<hash>`. Pure.
 
 use sha2::Sha512;
 use subtle::ConstantTimeEq as _;
@@ -6,11 +6,11 @@ use subtle::ConstantTimeEq as _;
 use super::PasswordError;
 use super::encoding::{check_salt, decode, encode};
 
-/// Iterations for a generated password of 160 bits or more: guessing it is hopeless anyhow.
+/// Iterations for generated passwords of at least 160 bits, which need no key stretching.
 pub const GENERATED_ITERATIONS: u32 = 1;
 /// Iterations that Mosquitto 2.1 uses.
 pub const MOSQUITTO_ITERATIONS: u32 = 1_000;
-/// Most iterations that are read; about two seconds of work.
+/// Maximum accepted iterations; about two seconds of work.
 pub const ITERATIONS_MAX: u32 = 1_000_000;
 
 const HASH_BYTES: usize = 64;
@@ -22,7 +22,7 @@ pub(super) struct Pbkdf2Sha512 {
 }
 
 impl Pbkdf2Sha512 {
-    /// Reads what follows `$7$`. Mosquitto 2.0 has salts of 12 bytes, 2.1 of 64.
+    /// Parses the text after `$7$`. Salts have 12 bytes in Mosquitto 2.0, and 64 in 2.1.
     pub(super) fn parse(text: &str) -> Result<Self, PasswordError> {
         let mut parts = text.split('$');
         let (Some(iterations), Some(salt), Some(hash), None) =

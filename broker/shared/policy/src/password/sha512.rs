@@ -1,4 +1,4 @@
-//! `$6$<salt>$<hash>`: SHA-512 over password and salt, from old Mosquitto password files. Pure.
+//! Salted SHA-512 hashes from old Mosquitto password files: `$6$<salt>$<hash>`. Pure.
 
 use sha2::{Digest as _, Sha512};
 use subtle::ConstantTimeEq as _;
@@ -12,7 +12,7 @@ pub(super) struct SaltedSha512 {
 }
 
 impl SaltedSha512 {
-    /// Reads what follows `$6$`.
+    /// Parses the text after `$6$`.
     pub(super) fn parse(text: &str) -> Result<Self, PasswordError> {
         let parts = text.split_once('$').filter(|(_, hash)| !hash.contains('$'));
         let (salt, hash) = parts.ok_or(PasswordError::Malformed { part: "number of parts" })?;

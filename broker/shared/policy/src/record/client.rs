@@ -18,52 +18,53 @@ use crate::scram::ScramCredential;
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "ClientRecord")]
 pub struct Client {
-    /// The name it connects with; unique in a policy, never empty.
+    /// The username; unique in a policy and never empty.
     pub username: String,
-    /// A title for people.
+    /// The display name.
     #[serde(default)]
     pub text_name: String,
-    /// A description for people.
+    /// A free-text description.
     #[serde(default)]
     pub text_description: String,
-    /// Suspended: refused, and disconnected if it is connected.
+    /// Suspends the user: clients are disconnected and logins are rejected.
     #[serde(default)]
     pub disabled: bool,
     /// The password's hash. Without one no password is accepted.
     #[serde(default)]
     pub password: Option<PasswordHash>,
-    /// What proves the password by SCRAM-SHA-256. Without it that method is not accepted. Left out
-    /// where there is none, as an older broker doesn't know it.
+    /// The SCRAM-SHA-256 credential, required for that method. Omitted if unset, for compatibility
+    /// with older brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scram: Option<ScramCredential>,
-    /// Whether a verified client certificate that names this user is accepted.
+    /// Whether the user may authenticate with a verified client certificate.
     #[serde(default)]
     pub certificate: bool,
-    /// The earliest start of validity, in Unix seconds, of the certificates that are accepted: an older one was issued to
-    /// another who had the name. `None`: all are. Left out then, as an older broker doesn't know it.
-    /// 32 bits last until 2106 and make no record larger.
+    /// The earliest accepted `notBefore`, in Unix seconds: older certificates belong to a previous
+    /// user of this name. If unset, all are accepted and the field is omitted for older brokers. 32
+    /// bits last until 2106 and do not enlarge the record.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_since: Option<NonZeroU32>,
-    /// SHA-256 of a public key (SubjectPublicKeyInfo). A certificate of a source of identity is accepted as this user if
-    /// it names the user and holds this key. Left out where there is none, as an older broker doesn't know it.
+    /// SHA-256 of a public key (SubjectPublicKeyInfo). A certificate from an identity provider
+    /// authenticates as this user if it has this username and key. Omitted if unset, for
+    /// compatibility with older brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned_key: Option<Box<Digest>>,
-    /// The client identifiers it may take; empty: any.
+    /// The allowed client IDs. Empty allows any.
     #[serde(default)]
     pub client_ids: Vec<ClientIdPattern>,
-    /// The client's own roles; they come before those of its groups.
+    /// Directly assigned roles. They are evaluated before group roles.
     #[serde(default)]
     pub roles: Vec<RoleAssignment>,
     /// The groups it is a member of.
     #[serde(default)]
     pub groups: Vec<GroupMembership>,
-    /// Limits on what it uses.
+    /// The user's resource limits.
     #[serde(default)]
     pub quotas: Quotas,
 }
 
 impl Client {
-    /// Whether the client may take this client identifier.
+    /// Whether the user may use this client ID.
     pub fn allows_client_id(&self, client_id: &str) -> bool {
         self.client_ids.is_empty() || self.client_ids.iter().any(|p| p.matches(client_id))
     }
@@ -87,7 +88,7 @@ impl Client {
 pub struct GroupMembership {
     /// The group's name.
     pub name: String,
-    /// Higher comes first; ties by name.
+    /// Higher priorities are evaluated first. Ties are broken by name.
     #[serde(default = "unset")]
     pub priority: i32,
 }
@@ -97,7 +98,7 @@ const fn unset() -> i32 {
 }
 
 impl GroupMembership {
-    /// A membership with the priority that stands for none given.
+    /// A membership with the default priority.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), priority: PRIORITY_UNSET }
     }
@@ -107,13 +108,13 @@ impl GroupMembership {
     }
 }
 
-/// Which client identifiers a user may take.
+/// A pattern for a user's allowed client IDs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum ClientIdPattern {
-    /// This one.
+    /// Exactly this client ID.
     Literal(String),
-    /// Every one that begins so.
+    /// Any client ID with this prefix.
     Prefix(String),
 }
 
@@ -126,7 +127,7 @@ impl ClientIdPattern {
         }
     }
 
-    /// Whether the client identifier is one of those.
+    /// Whether the client ID matches the pattern.
     pub fn matches(&self, client_id: &str) -> bool {
         match self {
             Self::Literal(literal) => literal == client_id,
@@ -144,17 +145,17 @@ impl fmt::Display for ClientIdPattern {
     }
 }
 
-/// Limits on what one user uses, over all its connections; `None`: no limit.
+/// A user's limits across all connections. Unset fields are unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Quotas {
-    /// Connections at a time.
+    /// Concurrent connections.
     #[serde(default)]
     pub connections: Option<u32>,
-    /// PUBLISH packets it may send, per second.
+    /// PUBLISH packets sent per second.
     #[serde(default)]
     pub publishes_per_second: Option<u32>,
-    /// Bytes it may send, per second.
+    /// Bytes sent per second.
     #[serde(default)]
     pub bytes_per_second: Option<u64>,
 }

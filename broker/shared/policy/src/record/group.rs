@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 
 use super::{PRIORITY_UNSET, clamp_priority};
 
-/// A named set of roles. Its members are written in the clients' records.
+/// A named set of roles. Membership is stored in the client records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(rename = "GroupRecord")]
 pub struct Group {
     /// Unique among groups, never empty.
     pub name: String,
-    /// A title for people.
+    /// The display name.
     #[serde(default)]
     pub text_name: String,
-    /// A description for people.
+    /// A free-text description.
     #[serde(default)]
     pub text_description: String,
-    /// The roles every member holds.
+    /// The roles assigned to every member.
     #[serde(default)]
     pub roles: Vec<RoleAssignment>,
 }
@@ -32,13 +32,13 @@ impl Group {
     }
 }
 
-/// A role as held by a client or a group.
+/// The assignment of a role to a client or group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RoleAssignment {
     /// The role's name.
     pub name: String,
-    /// Higher is asked first; ties by name.
+    /// Higher priorities are evaluated first. Ties are broken by name.
     #[serde(default = "unset")]
     pub priority: i32,
 }
@@ -48,7 +48,7 @@ const fn unset() -> i32 {
 }
 
 impl RoleAssignment {
-    /// An assignment with the priority that stands for none given.
+    /// An assignment with the default priority.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), priority: PRIORITY_UNSET }
     }
@@ -63,7 +63,7 @@ impl RoleAssignment {
     }
 }
 
-/// Brings assignments into evaluation order and keeps each role's highest.
+/// Sorts assignments into evaluation order, keeping each role's highest priority.
 pub(super) fn normalise_assignments(roles: &mut Vec<RoleAssignment>) {
     for role in roles.iter_mut() {
         role.priority = clamp_priority(role.priority.into());

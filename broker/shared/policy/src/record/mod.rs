@@ -1,8 +1,7 @@
-//! The records a policy is made of, in the vocabulary of Mosquitto's dynamic security. Pure data.
+//! Policy record types, named as in Mosquitto's dynamic security. Pure data.
 //!
-//! A membership stands in the client's record, not in the group's, so that an edit of one user is
-//! an edit of one record. References to records that do not exist are ignored when rights are
-//! evaluated, as Mosquitto ignores them when it loads its file.
+//! Group membership is stored in the client record, so editing a user changes only one record.
+//! Authorisation ignores references to missing records, as Mosquitto does when it loads its file.
 
 mod client;
 mod group;
@@ -28,12 +27,12 @@ pub use validate::{
     ACLS_PER_ROLE_MAX, InvalidRecord, NAME_BYTES_MAX, REFERENCES_MAX, TEXT_BYTES_MAX,
 };
 
-/// Lowest and highest priority of a role assignment, a membership or an ACL; others are clamped.
+/// The bound on the absolute priority of a role assignment, membership or ACL.
 pub const PRIORITY_LIMIT: i32 = 100_000;
-/// Priority of a role assignment or a membership that names none.
+/// The default priority of a role assignment or membership.
 pub const PRIORITY_UNSET: i32 = -1;
 
-/// Brings a priority into `-PRIORITY_LIMIT..=PRIORITY_LIMIT`.
+/// Clamps a priority to `-PRIORITY_LIMIT..=PRIORITY_LIMIT`.
 pub fn clamp_priority(priority: i64) -> i32 {
     let limit = i64::from(PRIORITY_LIMIT);
     i32::try_from(priority.clamp(-limit, limit)).unwrap_or(PRIORITY_UNSET)
@@ -44,20 +43,20 @@ pub fn clamp_priority(priority: i64) -> i32 {
 #[serde(rename_all = "camelCase")]
 #[expect(clippy::large_enum_variant, reason = "most records are clients")]
 pub enum Record {
-    /// A user and what it may authenticate with.
+    /// A user and its credentials.
     Client(Client),
     /// A named set of roles that clients can be members of.
     Group(Group),
     /// A named list of ACLs.
     Role(Role),
-    /// What holds for the whole policy; there is at most one.
+    /// The policy-wide settings. There is at most one such record.
     Settings(Settings),
-    /// A record of any other [`Kind`]. It has no bearing on the rights of MQTT clients.
+    /// A record of any other kind. It does not affect MQTT clients' permissions.
     Other(Opaque),
 }
 
 impl Record {
-    /// The record that holds this value.
+    /// Wraps a value in a record.
     ///
     /// # Errors
     /// The value is invalid or too large.
@@ -73,7 +72,7 @@ impl Record {
         }
     }
 
-    /// The key under which the record lies; no two records of a policy have the same one.
+    /// The record's key, unique within a policy.
     pub fn key(&self) -> RecordKey {
         match self {
             Self::Client(client) => RecordKey::client(&client.username),
@@ -84,8 +83,8 @@ impl Record {
         }
     }
 
-    /// Puts the record in its one normal form, so that records that mean the same have the same
-    /// digest: assignments in evaluation order, each name once, priorities clamped.
+    /// Normalises the record so that equivalent records have the same digest: sorts and
+    /// deduplicates assignments, and clamps priorities.
     pub fn normalise(&mut self) {
         match self {
             Self::Client(client) => client.normalise(),
@@ -95,15 +94,15 @@ impl Record {
         }
     }
 
-    /// Checks names, topics and sizes.
+    /// Validates names, topics and sizes.
     ///
     /// # Errors
-    /// The first thing that is wrong, as a sentence that says what to change.
+    /// The first problem found, with a suggested fix.
     pub fn validate(&self) -> Result<(), InvalidRecord> {
         validate::validate(self)
     }
 
-    /// How many bytes it has as JSON, which no other encoding of it exceeds.
+    /// The size as JSON, which is an upper bound for all other encodings.
     pub fn json_bytes(&self) -> usize {
         json_bytes(self)
     }

@@ -15,40 +15,41 @@ use super::{DefaultAccess, clamp_priority};
 pub struct Role {
     /// Unique among roles, never empty.
     pub name: String,
-    /// A title for people.
+    /// The display name.
     #[serde(default)]
     pub text_name: String,
-    /// A description for people.
+    /// A free-text description.
     #[serde(default)]
     pub text_description: String,
-    /// `false`: where this role is asked, a subscription with `+` or `#` is denied at once.
+    /// If false, a subscription with `+` or `#` is denied when evaluation reaches this role.
     #[serde(default = "yes")]
     pub allow_wildcard_subscriptions: bool,
-    /// In the order they were added, which decides between equal priorities.
+    /// The ACLs in insertion order, which breaks ties between equal priorities.
     #[serde(default)]
     pub acls: Vec<Acl>,
-    /// Where `%u` and `%c` stand for names in the ACLs. Only Mosquitto's ACL file sets it.
+    /// Where `%u` and `%c` are substituted in the ACLs. Only Mosquitto's ACL file sets it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub substitution: Substitution,
     /// For a client with this role, a subscription to `$share/GROUP/FILTER` that no rule covers is
     /// decided by the rules for `FILTER`. Only Mosquitto's dynamic-security file sets it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub extends_to_shared: bool,
-    /// In a rule about subscribing, a `+` also covers a `#` in its place. Only the rights of
-    /// mosquitto-go-auth set it.
+    /// Whether `+` in a subscribe ACL also covers `#` at that level. Set only for mosquitto-go-auth
+    /// permissions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub plus_covers_hash: bool,
-    /// What is allowed if neither this role nor an earlier one has a matching ACL, except on `$CONTROL`
-    /// topics. Later roles decide the rest. Only dynamic security beside Mosquitto's files sets it.
+    /// The actions allowed if neither this role nor an earlier one has a matching ACL, except on
+    /// `$CONTROL` topics. Later roles decide other actions. Set only when dynamic security is
+    /// combined with Mosquitto's files.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allows_rest: Option<DefaultAccess>,
 }
 
-/// Where `%u` and `%c` stand for a client's names. Elsewhere they are plain text, as in `caf%c3%a9`.
+/// Where `%u` and `%c` are substituted. Elsewhere they are literal text, as in `caf%c3%a9`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum Substitution {
-    /// The topic is taken as written.
+    /// No substitution.
     Nowhere,
     /// As a whole level: `fleet/%c/state`.
     #[default]
@@ -66,7 +67,7 @@ const fn yes() -> bool {
 }
 
 impl Role {
-    /// A role without ACLs that leaves subscriptions with wildcards to them.
+    /// An empty role that does not forbid wildcard subscriptions.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -81,20 +82,20 @@ impl Role {
         }
     }
 
-    /// Whether an ACL is about replay. Brokers below feature level 8 can't read such a role.
+    /// Whether the role has a replay ACL. Brokers below feature level 8 cannot read such a role.
     pub fn names_replay(&self) -> bool {
         self.acls.iter().any(|acl| acl.acl_type == AclType::Replay)
     }
 
-    /// Whether the operator has compiled it. No other writer may use the prefix.
+    /// Whether the operator generated the role. Its name prefix is reserved for the operator.
     pub(crate) fn is_from_operator(&self) -> bool {
         self.name.starts_with("k8s:")
     }
 
-    /// The ACLs that the authoriser evaluates, with their positions.
+    /// The ACLs that the authoriser evaluates, with their indices.
     ///
-    /// The operator repeats each subscription ACL below `$share/+/`, for Mosquitto and for brokers
-    /// before 0.3.0. Those copies only approximate their originals, so they are left out.
+    /// The operator duplicates each subscription ACL under `$share/+/`, for Mosquitto and for
+    /// brokers before 0.3.0. Those copies are only approximate, so they are skipped.
     pub fn evaluated_acls(&self) -> impl Iterator<Item = (usize, &Acl)> {
         let compiled = if self.is_from_operator() { &self.acls[..] } else { &[] };
         let originals: HashSet<_> =
@@ -109,31 +110,31 @@ impl Role {
         for acl in &mut self.acls {
             acl.priority = clamp_priority(acl.priority.into());
         }
-        // A second ACL with the type and the topic of another was never asked.
+        // A later ACL with the same type and topic would never be evaluated.
         let mut seen = HashSet::new();
         self.acls.retain(|acl| seen.insert((acl.acl_type, acl.topic.clone())));
-        // Asked in this order anyhow: the sort is stable, so ties keep theirs.
+        // This is the evaluation order. The sort is stable, so ties keep their order.
         self.acls.sort_by_key(|acl| (acl.acl_type, Reverse(acl.priority)));
     }
 }
 
-/// One rule: what may (not) be done with which topics.
+/// A rule that allows or denies an action on a set of topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Acl {
-    /// What it is about.
+    /// The action that the ACL applies to.
     pub acl_type: AclType,
-    /// A topic filter, in which a level `%u` stands for the username and `%c` for the client
-    /// identifier; for the literal types the very text of the topic filter.
+    /// A topic filter. A `%u` level is replaced by the username, and `%c` by the client ID. Literal
+    /// ACL types compare the text exactly.
     pub topic: String,
-    /// Higher is asked first, among the ACLs of one type in one role.
+    /// Higher priorities are evaluated first, among a role's ACLs of the same type.
     #[serde(default)]
     pub priority: i32,
-    /// Whether it is allowed or denied.
+    /// True to allow, false to deny.
     pub allow: bool,
 }
 
-/// What an ACL is about. The order is the one in which a role's ACLs are listed.
+/// The action that an ACL applies to. A role's ACLs are listed in this order.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
 )]
@@ -151,12 +152,12 @@ pub enum AclType {
     UnsubscribeLiteral,
     /// A client unsubscribes from a topic filter that this one covers.
     UnsubscribePattern,
-    /// A client reads the past of these topics from a stream. Mosquitto doesn't know it.
+    /// A client replays these topics from a stream. Not supported by Mosquitto.
     Replay,
 }
 
 impl AclType {
-    /// All of them, in order.
+    /// All ACL types, in order.
     pub const ALL: [Self; 7] = [
         Self::PublishClientSend,
         Self::PublishClientReceive,
@@ -180,17 +181,17 @@ impl AclType {
         }
     }
 
-    /// Reads a name in any case, as Mosquitto does.
+    /// Parses a name case-insensitively, as Mosquitto does.
     pub fn parse(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.as_str().eq_ignore_ascii_case(text))
     }
 
-    /// Whether it is about subscribing or unsubscribing.
+    /// Whether the type applies to subscribing or unsubscribing.
     pub(crate) const fn is_subscription(self) -> bool {
         self.is_literal() || matches!(self, Self::SubscribePattern | Self::UnsubscribePattern)
     }
 
-    /// The type for the same action whose topic is a filter.
+    /// The pattern type for the same action.
     pub(crate) const fn as_pattern(self) -> Self {
         match self {
             Self::SubscribeLiteral => Self::SubscribePattern,
@@ -199,7 +200,7 @@ impl AclType {
         }
     }
 
-    /// Whether the topic is compared as a text, without wildcards and substitution.
+    /// Whether the topic is compared literally, without wildcards or substitution.
     pub const fn is_literal(self) -> bool {
         matches!(self, Self::SubscribeLiteral | Self::UnsubscribeLiteral)
     }

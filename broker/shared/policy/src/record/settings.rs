@@ -1,4 +1,4 @@
-//! What holds for the whole policy. Pure data.
+//! Policy-wide settings, including default access. Pure data.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::realm::RealmSettings;
 
-/// The settings record. A policy without one has the default.
+/// The settings record. A policy without one uses the defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Settings {
-    /// What is allowed where no ACL matches.
+    /// The actions allowed when no ACL matches.
     #[serde(default)]
     pub default_access: DefaultAccess,
-    /// The group whose roles a client without a username has; `None`: such clients are refused.
+    /// The group for clients without a username. If unset, they are rejected.
     #[serde(default)]
     pub anonymous_group: Option<String>,
-    /// The group whose roles a client has whose username no client record holds; `None`: such
-    /// clients are refused. Not part of a dynamic-security document: a listener that believes
-    /// usernames, or takes them from certificates, has guests.
+    /// The group for usernames without a client record. If unset, they are rejected. Guests occur
+    /// on listeners that trust usernames or take them from certificates. Not part of a
+    /// dynamic-security document.
     #[serde(default)]
     pub guest_group: Option<String>,
-    /// What holds in place of all this for users of each realm, by its name. Left out where there is
-    /// none, as an older broker doesn't know it.
+    /// Per-realm replacements for these settings, by realm name. Omitted if empty, for
+    /// compatibility with older brokers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub realms: BTreeMap<String, RealmSettings>,
 }
 
-/// What is allowed where no ACL matches. `$CONTROL` topics are denied all the same.
+/// The actions allowed when no ACL matches. `$CONTROL` topics are denied regardless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DefaultAccess {
@@ -43,7 +43,7 @@ pub struct DefaultAccess {
 }
 
 impl Default for DefaultAccess {
-    /// As in a fresh Mosquitto: nothing but to receive and to unsubscribe.
+    /// Mosquitto's initial defaults: only receiving and unsubscribing are allowed.
     fn default() -> Self {
         Self {
             publish_client_send: false,
@@ -68,7 +68,7 @@ pub enum AccessKind {
 }
 
 impl AccessKind {
-    /// All of them, in the order of a dynamic-security document.
+    /// All kinds, in dynamic-security document order.
     pub const ALL: [Self; 4] =
         [Self::PublishClientSend, Self::PublishClientReceive, Self::Subscribe, Self::Unsubscribe];
 
@@ -94,7 +94,7 @@ impl DefaultAccess {
         }
     }
 
-    /// Sets what this kind is.
+    /// Allows or denies this kind.
     pub const fn set(&mut self, kind: AccessKind, allow: bool) {
         match kind {
             AccessKind::PublishClientSend => self.publish_client_send = allow,

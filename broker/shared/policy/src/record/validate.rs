@@ -1,4 +1,4 @@
-//! The checks a record passes before it enters a policy. Pure.
+//! Validation of records before they are added to a policy. Pure.
 
 use broker_records::InvalidOpaque;
 
@@ -6,36 +6,36 @@ use super::{Acl, Client, ClientIdPattern, Group, Record, Role, RoleAssignment};
 use crate::realm;
 use mqtt_protocol::topic::{InvalidFilter, validate_filter};
 
-/// Longest username, group name, role name or client identifier, in bytes.
+/// Maximum length of a username, group name, role name or client ID, in bytes.
 pub const NAME_BYTES_MAX: usize = 65_535;
-/// Longest title or description, in bytes.
+/// Maximum length of a title or description, in bytes.
 pub const TEXT_BYTES_MAX: usize = 65_535;
-/// Most roles, groups or client identifiers in one record.
+/// Maximum roles, groups or client IDs per record.
 pub const REFERENCES_MAX: usize = 10_000;
-/// Most ACLs in one role.
+/// Maximum ACLs per role.
 pub const ACLS_PER_ROLE_MAX: usize = 100_000;
 
-/// Why a record is refused.
+/// Why a record is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRecord {
     /// A record or a reference without a name.
-    #[error("{what} is empty; name it")]
+    #[error("{what} must not be empty")]
     EmptyName {
-        /// Which name.
+        /// The invalid field.
         what: &'static str,
     },
     /// A name or a text is too long.
     #[error("{what} is longer than {max} bytes; shorten it")]
     TooLong {
-        /// Which one.
+        /// The invalid field.
         what: &'static str,
-        /// How long it may be.
+        /// The maximum length in bytes.
         max: usize,
     },
     /// A control character in a name.
-    #[error("{what} {name:?} holds a control character; remove it")]
+    #[error("{what} {name:?} contains a control character; remove it")]
     ControlCharacter {
-        /// Which name.
+        /// The invalid field.
         what: &'static str,
         /// The name.
         name: String,
@@ -45,19 +45,19 @@ pub enum InvalidRecord {
     TooMany {
         /// The record's key.
         key: String,
-        /// What it lists.
+        /// The kind of list item.
         what: &'static str,
-        /// How many it may list.
+        /// The maximum number of items.
         max: usize,
     },
-    /// An ACL's topic is no topic filter.
+    /// An ACL's topic is not a valid topic filter.
     #[error("role {role:?}, acl topic {topic:?}: {source}")]
     InvalidTopic {
         /// The role's name.
         role: String,
         /// The ACL's topic.
         topic: String,
-        /// What is wrong with it.
+        /// The validation error.
         source: InvalidFilter,
     },
     /// A record of another kind is invalid.
@@ -89,14 +89,14 @@ fn validate_client(client: &Client) -> Result<(), InvalidRecord> {
     check_name("username", user.name.unwrap_or_default())?;
     check_texts(&client.text_name, &client.text_description)?;
     let key = || format!("client {:?}", client.username);
-    check_count(key, "client identifiers", client.client_ids.len(), REFERENCES_MAX)?;
+    check_count(key, "client IDs", client.client_ids.len(), REFERENCES_MAX)?;
     check_count(key, "groups", client.groups.len(), REFERENCES_MAX)?;
     check_count(key, "roles", client.roles.len(), REFERENCES_MAX)?;
     for pattern in &client.client_ids {
         match pattern {
-            ClientIdPattern::Literal(literal) => check_name("client identifier", literal)?,
+            ClientIdPattern::Literal(literal) => check_name("client ID", literal)?,
             ClientIdPattern::Prefix(prefix) if prefix.is_empty() => {}
-            ClientIdPattern::Prefix(prefix) => check_name("client identifier", prefix)?,
+            ClientIdPattern::Prefix(prefix) => check_name("client ID", prefix)?,
         }
     }
     client.groups.iter().try_for_each(|group| check_name("group name", &group.name))?;

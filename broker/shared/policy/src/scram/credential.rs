@@ -1,4 +1,4 @@
-//! What is kept of a password, in the text form of RFC 5803, which PostgreSQL writes too. Pure.
+//! Stored SCRAM credentials, in the RFC 5803 text format that PostgreSQL also uses. Pure.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,17 +10,16 @@ use super::{Key, hmac, prepare};
 use crate::password::encoding::{check_salt, decode, encode};
 use crate::password::{HASH_TEXT_BYTES_MAX, PasswordError};
 
-/// How the text form begins.
+/// The prefix of the text format.
 pub const FORM: &str = "SCRAM-SHA-256$";
-/// Iterations of a credential that is made here: the least that RFC 7677 allows, and what clients
-/// expect.
+/// Iterations for new credentials: the RFC 7677 minimum, which clients expect.
 pub const ITERATIONS: u32 = 4_096;
-/// Fewest iterations that are read. RFC 7677 section 4.
+/// Minimum accepted iterations. RFC 7677 section 4.
 pub const ITERATIONS_MIN: u32 = 4_096;
-/// Most iterations that are read: the client is told to do them.
+/// Maximum accepted iterations. The client has to compute them.
 pub const ITERATIONS_MAX: u32 = 1_000_000;
 
-/// What a client sees of a credential: how much work its proof is, and how long the salt.
+/// The credential parameters visible to a client: iteration count and salt length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScramCost {
     /// Iterations, from [`ITERATIONS_MIN`] to [`ITERATIONS_MAX`].
@@ -35,8 +34,8 @@ impl Default for ScramCost {
     }
 }
 
-/// Salt, iterations, StoredKey and ServerKey of a password. Secret: never shown by `Debug`. The
-/// password does not follow from it but by guessing; ServerKey lets its holder pose as the broker.
+/// A password's salt, iterations, StoredKey and ServerKey. Secret, and redacted in debug output: it
+/// permits offline password guessing, and ServerKey permits impersonating the broker.
 #[derive(Clone, PartialEq, Eq, Hash, schemars::JsonSchema)]
 #[schemars(with = "String")]
 pub struct ScramCredential {
@@ -48,7 +47,7 @@ pub struct ScramCredential {
 }
 
 impl ScramCredential {
-    /// The credential of a password.
+    /// Derives a credential from a password.
     ///
     /// # Errors
     /// `SaltLength`; `Malformed` or `TooCostly` if `iterations` is not in [`ITERATIONS_MIN`] to
@@ -65,8 +64,8 @@ impl ScramCredential {
         Ok(Self::new(salt, iterations, stored_key, server_key))
     }
 
-    /// Of a user who is not there: no password fits, the salt is the same each time, and nobody
-    /// without `secret` can tell it from that of one who is and whose credential costs as much.
+    /// A dummy credential for an unknown user. No password matches it and its salt is stable.
+    /// Without `secret`, it is indistinguishable from a real credential of the same cost.
     #[must_use]
     pub fn nobody(secret: &[u8], username: &str, cost: ScramCost) -> Self {
         let part = |name: &[u8]| hmac(secret, &[name, b"\0", username.as_bytes()].concat());
@@ -75,7 +74,7 @@ impl ScramCredential {
         Self::new(salt, cost.iterations, part(b"stored"), part(b"server"))
     }
 
-    /// What its proof costs.
+    /// The iteration count and salt length.
     #[must_use]
     pub fn cost(&self) -> ScramCost {
         ScramCost { iterations: self.iterations, salt_bytes: self.salt.len() }
@@ -87,10 +86,11 @@ impl ScramCredential {
         Self { text: text.into(), salt: salt.into(), iterations, stored_key, server_key }
     }
 
-    /// Reads `SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>`, the last three in base 64.
+    /// Parses `SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>`, with the last three in
+    /// Base64.
     ///
     /// # Errors
-    /// It is of another form, malformed, or asks for too much work.
+    /// The text has another format, is malformed, or specifies too many iterations.
     pub fn parse(text: &str) -> Result<Self, PasswordError> {
         let malformed = |part| PasswordError::Malformed { part };
         let rest = text.strip_prefix(FORM).ok_or(PasswordError::UnknownForm)?;
@@ -110,13 +110,13 @@ impl ScramCredential {
         Ok(Self::new(&salt, iterations, key(stored, "StoredKey")?, key(server, "ServerKey")?))
     }
 
-    /// The text form, to be stored. Secret.
+    /// The encoded credential, for storage. Secret.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Whether it is this password's. As costly as making it.
+    /// Whether the credential matches this password. Costs as much as deriving it.
     #[must_use]
     pub fn is_of(&self, password: &[u8]) -> bool {
         Self::derive(password, &self.salt, self.iterations).is_ok_and(|own| own == *self)

@@ -1,4 +1,4 @@
-//! The server's side of one exchange: two messages in, two out. Pure.
+//! The server side of a SCRAM exchange: two round trips. Pure.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,23 +8,23 @@ use subtle::ConstantTimeEq as _;
 use super::message::{read_final, read_first};
 use super::{Key, ScramCredential, hmac, prepare};
 
-/// Why an exchange is over without success. The client is told one thing for all of them.
+/// Why an exchange failed. The client receives the same error in every case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ScramError {
-    /// A message is not what RFC 5802 says.
-    #[error("the client's message is no SCRAM message")]
+    /// A message does not conform to RFC 5802.
+    #[error("the client sent a malformed SCRAM message")]
     Malformed,
-    /// Channel binding, which is not offered.
-    #[error("the client asks for channel binding, which is not offered: use SCRAM without it")]
+    /// The client requested channel binding, which is not supported.
+    #[error("the client requested channel binding, which is not supported: use SCRAM without it")]
     ChannelBinding,
-    /// The client wants to act as somebody else.
-    #[error("the client asks to act as another user")]
+    /// The authorisation identity differs from the username.
+    #[error("the client requested another user's authorisation identity")]
     OtherIdentity,
-    /// The user name is none.
-    #[error("the user name holds characters that SASLprep (RFC 4013) prohibits")]
+    /// The username is invalid.
+    #[error("the username contains characters that SASLprep (RFC 4013) prohibits")]
     Username,
-    /// The second message does not go on from the first one.
-    #[error("the client's second message does not belong to its first")]
+    /// The final message does not match the first.
+    #[error("the client's final SCRAM message does not match its first")]
     OtherExchange,
     /// The proof is wrong.
     #[error("the client does not know the password")]
@@ -42,10 +42,10 @@ pub struct ClientFirst {
 }
 
 impl ClientFirst {
-    /// Reads client-first-message.
+    /// Parses client-first-message.
     ///
     /// # Errors
-    /// [`ScramError`]: it can't be read, or asks for what is not offered.
+    /// [`ScramError`]: the message is malformed, or requests an unsupported feature.
     pub fn read(message: &[u8]) -> Result<Self, ScramError> {
         let first = read_first(message)?;
         let prepared = prepare(&first.username).ok_or(ScramError::Username)?.into_owned();
@@ -58,26 +58,26 @@ impl ClientFirst {
         })
     }
 
-    /// Whom the client says to be, as it says it.
+    /// The username as the client sent it.
     #[must_use]
     pub fn username(&self) -> &str {
         &self.username
     }
 
-    /// The same by SASLprep.
+    /// The username after SASLprep.
     #[must_use]
     pub fn prepared_username(&self) -> &str {
         &self.prepared
     }
 
-    /// Whether a name is the same but for its spelling.
+    /// Whether `username` is the same after normalisation.
     #[must_use]
     pub fn is_of(&self, username: &str) -> bool {
         username == self.username || prepare(username).is_some_and(|name| *name == *self.prepared)
     }
 
-    /// server-first-message, and what waits for its answer. `nonce`: printable ASCII without a comma,
-    /// new for each exchange and not to be foreseen.
+    /// Returns the pending exchange and server-first-message. `nonce` must be unique,
+    /// unpredictable, printable ASCII without commas.
     #[must_use]
     pub fn challenge(self, credential: ScramCredential, nonce: &str) -> (ScramChallenge, String) {
         let Self { header, bare, nonce: client_nonce, .. } = self;
@@ -93,19 +93,19 @@ impl ClientFirst {
 #[derive(Debug)]
 pub struct ScramChallenge {
     credential: ScramCredential,
-    /// As the client must repeat it.
+    /// The gs2-header that the client must repeat.
     header: String,
     nonce: String,
-    /// What both sides sign, up to the client's second message.
+    /// The AuthMessage that both sides sign, up to client-final-message.
     signed: String,
 }
 
 impl ScramChallenge {
-    /// Takes client-final-message; gives server-final-message. Takes as long for a wrong proof as for
-    /// the right one.
+    /// Verifies client-final-message and returns server-final-message. The time taken does not
+    /// depend on whether the proof is correct.
     ///
     /// # Errors
-    /// [`ScramError`]: it can't be read, belongs elsewhere, or proves nothing.
+    /// [`ScramError`]: the message is malformed, is from another exchange, or has a wrong proof.
     pub fn finish(self, message: &[u8]) -> Result<String, ScramError> {
         let last = read_final(message)?;
         if last.binding != self.header || last.nonce != self.nonce {

@@ -1,29 +1,29 @@
-//! The exchange's messages as text: attributes with a letter each. Pure. Spec: RFC 5802 section 7.
+//! Parsing of SCRAM messages and their one-letter attributes. Pure. Spec: RFC 5802 section 7.
 
 use super::exchange::ScramError;
 
-/// Longest message that is read; a user name is most of it.
+/// Maximum message length, most of which is for the username.
 pub(super) const MESSAGE_BYTES_MAX: usize = 4 * 1024;
 
-/// client-first-message, taken apart.
+/// A parsed client-first-message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct First<'a> {
     /// gs2-header, which client-final-message repeats in base 64.
     pub(super) header: &'a str,
-    /// What follows: a part of what is signed.
+    /// client-first-message-bare, which is part of the signed AuthMessage.
     pub(super) bare: &'a str,
     pub(super) username: String,
     pub(super) nonce: &'a str,
 }
 
-/// client-final-message, taken apart.
+/// A parsed client-final-message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Final<'a> {
     /// The gs2-header in base 64.
     pub(super) binding: &'a str,
     pub(super) nonce: &'a str,
     pub(super) proof: &'a str,
-    /// All but the proof: a part of what is signed.
+    /// The message without the proof, which is part of the signed AuthMessage.
     pub(super) without_proof: &'a str,
 }
 
@@ -48,12 +48,12 @@ pub(super) fn read_first(message: &[u8]) -> Result<First<'_>, ScramError> {
     }
     let bare = bare.ok_or(ScramError::Malformed)?;
     let mut attributes = bare.split(',');
-    // An extension that must be understood comes first and begins with `m`.
+    // A mandatory extension (`m`) would come first, and so is rejected here.
     let username = name(value(attributes.next(), 'n')?)?;
     let nonce = value(attributes.next(), 'r')?;
     match identity {
         Some("") => {}
-        // To act for somebody else.
+        // An authorisation identity must equal the username.
         Some(identity) if name(value(Some(identity), 'a')?)? == username => {}
         _ => return Err(ScramError::OtherIdentity),
     }
@@ -61,8 +61,8 @@ pub(super) fn read_first(message: &[u8]) -> Result<First<'_>, ScramError> {
     Ok(First { header, bare, username, nonce })
 }
 
-/// A comma is written as `=2C` and an equals sign as `=3D`.
-/// NUL is in no name. Spec: RFC 5802 section 7, `value-safe-char`.
+/// Decodes `=2C` to a comma and `=3D` to an equals sign, and rejects NUL. Spec: RFC 5802 section 7,
+/// `value-safe-char`.
 fn name(text: &str) -> Result<String, ScramError> {
     if text.contains('\0') {
         return Err(ScramError::Malformed);

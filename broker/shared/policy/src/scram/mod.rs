@@ -1,8 +1,8 @@
-//! SCRAM-SHA-256: a password proved without being sent, and the broker proved to the client. Pure:
-//! salts and nonces are given.
+//! SCRAM-SHA-256: mutual authentication without sending the password. Pure: the caller supplies
+//! salts and nonces.
 //!
-//! Spec: RFC 5802, RFC 7677; MQTT 5.0 section 4.12. Without channel binding. User names and passwords
-//! are prepared by SASLprep (RFC 4013).
+//! Spec: RFC 5802, RFC 7677; MQTT 5.0 section 4.12. Channel binding is not supported. Usernames and
+//! passwords are normalised with SASLprep (RFC 4013).
 
 mod credential;
 mod exchange;

@@ -1,11 +1,11 @@
-//! SASLprep: how different spellings of a name or a password become the same one. Pure.
+//! SASLprep normalisation of usernames and passwords. Pure.
 //!
 //! Spec: RFC 4013.
 
 use std::borrow::Cow;
 
-/// The text in its one spelling; `None` where it holds what SASLprep prohibits (control characters,
-/// mixed directions, what Unicode 3.2 did not know) or nothing is left of it.
+/// Normalises the text; `None` if the result is empty or prohibited (control characters, mixed text
+/// directions, code points unassigned in Unicode 3.2).
 #[must_use]
 pub fn prepare(text: &str) -> Option<Cow<'_, str>> {
     stringprep::saslprep(text).ok().filter(|prepared| !prepared.is_empty())

@@ -1,7 +1,7 @@
-//! The audit trail: changes of records, actions of administrators, and refusals. Pure.
+//! The audit trail: record changes, administrative actions and rejected attempts. Pure.
 //!
-//! A proposer words a [`Note`]. The [`Trail`] numbers it and keeps it until newer ones push it out.
-//! The trail is replicated state: its bounds and its way to erase names may change only with a
+//! A broker proposes a [`Note`]. The [`Trail`] numbers it and stores it until newer entries evict
+//! it. The trail is replicated state, so its limits and erasure logic may change only with a
 //! feature level.
 
 mod note;

@@ -4,12 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::Actor;
 
-/// Stands in the place of an erased text.
+/// The replacement for erased text.
 pub const ERASED: &str = "(erased)";
 
-/// Longest name, topic or origin, in bytes.
+/// Maximum length of a name, topic or origin, in bytes.
 const NAME_BYTES_MAX: usize = 512;
-/// Longest detail, in bytes.
+/// Maximum length of `detail`, in bytes.
 const DETAIL_BYTES_MAX: usize = 2_048;
 
 /// The kinds of entry.
@@ -22,9 +22,9 @@ pub enum Event {
     Changed,
     /// A record was removed.
     Removed,
-    /// Any other deed, such as an export.
+    /// Any other action, such as an export.
     Action,
-    /// The actor was refused.
+    /// An attempt was rejected.
     Refused,
 }
 
@@ -42,7 +42,7 @@ impl Event {
     }
 }
 
-/// An event with its actor. It never holds a secret.
+/// An audited event and its actor. It never contains secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Note {
     /// The kind of entry.
@@ -53,23 +53,23 @@ pub struct Note {
     pub kind: String,
     /// The name of the record, or the topic, command or route that was refused.
     pub subject: String,
-    /// The object or file that the record comes from.
+    /// The resource or file that defines the record.
     pub origin: String,
-    /// The difference, or the reason of the refusal.
+    /// A description of the change, or the reason for the rejection.
     pub detail: String,
-    /// The number of times that it happened.
+    /// The number of occurrences.
     pub count: u64,
 }
 
 impl Note {
-    /// A deed that is no change of one record.
+    /// An action other than a change to a single record.
     #[must_use]
     pub fn action(actor: Actor, detail: String) -> Self {
         let (kind, subject, origin) = (String::new(), String::new(), String::new());
         Self { event: Event::Action, actor, kind, subject, origin, detail, count: 1 }
     }
 
-    /// The note with long texts cut.
+    /// Truncates overlong fields.
     #[must_use]
     pub fn bounded(mut self) -> Self {
         let names = [&mut self.actor.name, &mut self.kind, &mut self.subject, &mut self.origin];
@@ -87,7 +87,7 @@ impl Note {
         self.texts().any(|text| words(text, &name).next().is_some())
     }
 
-    /// Erases the name, and the other texts that identify its bearer.
+    /// Erases the name and other fields that identify the user.
     pub(super) fn erase(&mut self, name: &str) {
         let name = cut(name);
         let blank = |text: &mut String| {
@@ -102,7 +102,7 @@ impl Note {
             }
         }
         if self.subject == name && self.event != Event::Refused {
-            // The user's object may have another name, and may be the actor.
+            // The user's resource may have a different name, and may be the actor.
             self.actor.name = without(&self.actor.name, &self.origin);
             blank(&mut self.origin);
             blank(&mut self.detail);
@@ -123,7 +123,7 @@ impl Note {
     }
 }
 
-/// A name as the trail keeps it: a long one is cut and ends with `…`.
+/// Truncates a long name with `…`, as the trail stores it.
 #[must_use]
 pub fn cut(name: &str) -> String {
     cut_to(name, NAME_BYTES_MAX)
@@ -138,7 +138,7 @@ fn cut_to(text: &str, bytes_max: usize) -> String {
 
 /// The positions at which the name is a whole word.
 fn words<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = usize> + 'a {
-    // Unicode's tables differ between compilers, and all brokers must erase alike.
+    // Unicode tables differ between compilers, and erasure must be identical on all brokers.
     let joins = |c: char| !c.is_ascii() || c.is_ascii_alphanumeric() || "-_.@".contains(c);
     text.match_indices(name).map(|(at, _)| at).filter(move |at| {
         !name.is_empty()

@@ -1,4 +1,5 @@
-//! The latest audit entries, in two rings: a flood of refusals pushes no change out.
+//! Storage of recent audit entries. Two ring buffers keep a flood of rejections from evicting
+//! changes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,57 +10,57 @@ use serde::{Deserialize, Serialize};
 
 use super::note::{Event, Note, cut};
 
-/// Most entries of one ring. The oldest one leaves.
+/// Maximum entries per ring. The oldest entry is evicted.
 pub(super) const ENTRIES_MAX: usize = 5_000;
-/// Most bytes of text in one ring. The oldest entry leaves.
+/// Maximum bytes of text per ring. The oldest entry is evicted.
 pub(super) const BYTES_MAX: usize = 2 << 20;
 
-/// A note in the trail.
+/// A numbered, timestamped entry in the trail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
-    /// Counts the entries of the cluster from 1, without a gap.
+    /// The cluster-wide sequence number, starting at 1, without gaps.
     pub number: u64,
     /// The proposer's clock, in Unix milliseconds.
     pub time_millis: u64,
     /// The content.
     pub note: Note,
-    /// The names that are still to be erased, each with its time in Unix milliseconds.
+    /// Names pending erasure, each with its due time in Unix milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub erasures: BTreeMap<String, u64>,
 }
 
-/// Has a name erased from the entries that exist. A later bearer of the name is not affected.
+/// A request to erase a name from existing entries. Later users of the name are unaffected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Erasure {
     /// The name.
     pub name: String,
-    /// The age at which an entry loses the name, in milliseconds.
+    /// The entry age at which the name is erased, in milliseconds.
     pub term_millis: u64,
 }
 
-/// A change of the trail. Every change, also an empty one, erases the names that are due.
+/// An update to the trail. Every update, even an empty one, performs the erasures that are due.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrailChange {
     /// New entries.
     pub notes: Vec<Note>,
-    /// They apply to the new entries too.
+    /// New erasures. They also apply to the new entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub erasures: Vec<Erasure>,
 }
 
-/// The latest entries. A copy is cheap.
+/// The most recent audit entries. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct Trail {
     changes: Ring,
     refusals: Ring,
-    /// No erasure is due earlier. Its entry may have left.
+    /// A lower bound on the next erasure's due time. Its entry may have been evicted.
     next_erasure: Option<u64>,
 }
 
 impl Trail {
-    /// Applies a change, and returns the new entries, even those that have left already.
+    /// Applies a change and returns the new entries, including any that were already evicted.
     pub fn apply(&mut self, time_millis: u64, change: TrailChange) -> Vec<Arc<AuditEntry>> {
         let numbered = (self.last() + 1..).zip(change.notes).map(|(number, note)| {
             let erasures = BTreeMap::new();
@@ -89,7 +90,7 @@ impl Trail {
         self.next_erasure
     }
 
-    /// The entries with a higher number, the oldest first.
+    /// The entries after `number`, oldest first.
     #[must_use]
     pub fn after(&self, number: u64) -> Vec<Arc<AuditEntry>> {
         let range = (Bound::Excluded(number), Bound::Unbounded);

@@ -1,7 +1,7 @@
-//! Whether one schema reads another, by the specification's rules of resolution.
+//! Avro compatibility checks, following the specification's schema resolution rules.
 //!
-//! The library compares the simple types. For the others it would take a type's name and its
-//! definition for different types, ignore aliases, and not say which symbol or branch is missing.
+//! The library compares only simple types. For the others it would treat a type's name and
+//! definition as different types, ignore aliases, and not report the missing symbol or branch.
 
 use std::collections::{HashMap, HashSet};
 use std::iter::once;
@@ -11,10 +11,10 @@ use apache_avro::schema_compatibility::SchemaCompatibility;
 use super::table::{Field, ROOT, Shape, Table, Type};
 use crate::format::Reads;
 
-/// How many types, fields and symbols are compared. Each type may meet each of the other version.
+/// Maximum types, fields and symbols to compare. The worst case is quadratic.
 const COMPARED_MAX: usize = 200_000;
 
-/// The reader's type, the writer's, and the record and field that have them.
+/// The reader's type, the writer's type, and the enclosing record and field.
 type Pair<'a> = (usize, usize, Option<(&'a str, &'a str)>);
 
 pub(super) fn reads(reader: &Table, writer: &Table) -> Reads {
@@ -47,7 +47,7 @@ fn short_name(of: &Type) -> &str {
     of.name.as_ref().map_or("", |name| name.name())
 }
 
-/// Whether the reader takes one type for the other, whatever they hold.
+/// Whether two types match for resolution, ignoring their contents.
 fn matches(ours: &Type, theirs: &Type) -> bool {
     let name = short_name(theirs);
     if short_name(ours) != name && !ours.aliases.iter().any(|alias| alias == name) {
@@ -113,7 +113,7 @@ impl<'a> Comparison<'a> {
                     ));
                 }
             }
-            // The bytes are read, but they mean something else.
+            // The bytes decode, but with a different meaning.
             _ if ours.logical().is_some() && ours.logical() != theirs.logical() => {
                 return Reads::Perhaps(types());
             }

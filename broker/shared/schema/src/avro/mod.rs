@@ -1,8 +1,8 @@
-//! Avro: one datum, with or without the header of a single object.
+//! The Avro format: one datum, with or without a single-object header.
 //!
-//! `apache-avro` parses the schema, and says which types are promoted to which. Its reader and writer
-//! resolve all names again for each datum, know no meter, and have one limit of depth for the whole
-//! process. So [`read`] and [`write`] follow a [`table`] of the types.
+//! `apache-avro` parses the schema and decides type promotion. Its reader and writer resolve all
+//! names for each datum, are unmetered, and share a process-wide depth limit. So [`read`] and
+//! [`write`] use a type [`table`] instead.
 
 mod compatibility;
 mod parse;
@@ -19,7 +19,7 @@ use crate::binary::{fault, or_json};
 use crate::format::{Format, Misfit, Mistake, Reads};
 use table::Table;
 
-/// The first bytes of a single object. The fingerprint of its schema follows.
+/// The single-object marker, which precedes the schema fingerprint.
 const SINGLE_OBJECT: [u8; 2] = [0xC3, 0x01];
 /// The first bytes of a container file.
 const CONTAINER: &[u8] = b"Obj\x01";
@@ -27,7 +27,7 @@ const CONTAINER: &[u8] = b"Obj\x01";
 #[derive(Debug)]
 struct Avro {
     table: Table,
-    /// Those by which a single object may name this schema.
+    /// The fingerprints accepted in a single-object header.
     fingerprints: [[u8; 8]; 2],
 }
 
@@ -43,12 +43,12 @@ impl Avro {
         let object = payload.strip_prefix(&SINGLE_OBJECT).and_then(<[u8]>::split_first_chunk::<8>);
         let datum =
             object.and_then(|(named, datum)| self.fingerprints.contains(named).then_some(datum));
-        // A plain datum may start like anything, so other starts only explain a failure.
+        // A plain datum can start with any bytes, so other markers only explain a failure.
         read::datum::<KEEPS>(&self.table, datum.unwrap_or(payload), meter).map_err(|misfit| {
             if datum.is_some() || meter.has_refused() {
                 misfit
             } else if payload.starts_with(CONTAINER) {
-                fault("is an Avro container file, and must be one datum")
+                fault("is an Avro container file, but must be a single datum")
             } else if object.is_some() {
                 fault("has the single-object header of another schema")
             } else {

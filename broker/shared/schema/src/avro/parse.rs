@@ -1,4 +1,4 @@
-//! From the text of a schema to its table, or to the place of its mistake.
+//! Parses an Avro schema into a type table, and locates errors.
 
 use apache_avro::Schema;
 use broker_sql::Meter;
@@ -10,12 +10,12 @@ use crate::binary::in_field;
 use crate::format::Mistake;
 use crate::json::document::Document;
 
-/// The library doesn't know these keys, and passes them on as attributes. Its own check of defaults
+/// Substitute keys that the library passes through as attributes. Its own validation of defaults
 /// can take exponential time, and it copies a type for each alias.
 pub(super) const DEFAULT: &str = "(default)";
 pub(super) const ALIASES: &str = "(aliases)";
 
-/// The library recurses for each type inside another, and copies all that is below it.
+/// The library recurses into each nested type, and copies its whole subtree.
 const NESTING_MAX: usize = 32;
 /// The library copies a namespace into each name.
 const NAME_BYTES_MAX: usize = 200;
@@ -30,7 +30,7 @@ pub(super) fn table(source: &str) -> Result<Table, Mistake> {
     let table = match whole {
         Ok(table) => table,
         Err(mut failure) => {
-            // The library names no place. The shortest beginning that fails ends at the mistake.
+            // The library reports no position, so bisect for the shortest prefix that fails.
             let (mut passing, mut failing) = (0, count);
             while passing + 1 < failing {
                 let middle = passing.midpoint(failing);
@@ -63,7 +63,7 @@ struct Failure {
     message: String,
 }
 
-/// Compiles at most the first `most` types and fields, and says how many there were.
+/// Compiles at most the first `most` types and fields, and returns their count.
 fn beginning(schema: &Json, most: usize) -> (usize, Result<Table, Failure>) {
     let mut cut = Cut { left: most, last: String::new() };
     let table = cut.of_type(schema, "", 0).and_then(|schema| {
@@ -73,7 +73,7 @@ fn beginning(schema: &Json, most: usize) -> (usize, Result<Table, Failure>) {
     (most - cut.left, table.map_err(|message| Failure { pointer: cut.last, message }))
 }
 
-/// Copies the beginning of a schema for the library.
+/// Copies a prefix of a schema for the library.
 struct Cut {
     left: usize,
     last: String,
@@ -161,7 +161,7 @@ impl Cut {
     }
 }
 
-/// The names of a type or field, and these further keys. All others say nothing about a datum.
+/// Copies a type's or field's names and the `further` keys. Other keys do not affect data.
 fn attributes(members: &Map<String, Json>, further: &[&str]) -> Result<Map<String, Json>, String> {
     let mut copy = Map::new();
     for (key, value) in members {

@@ -1,4 +1,4 @@
-//! Checks the bytes of a datum, and builds its value if that is wanted.
+//! Validates an Avro datum, and optionally decodes it.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::binary::{
 };
 use crate::format::Misfit;
 
-/// Without `KEEPS` nothing is allocated, and the value means nothing.
+/// Without `KEEPS`, nothing is allocated and the returned value is a placeholder.
 pub(super) fn datum<const KEEPS: bool>(
     table: &Table,
     datum: &[u8],
@@ -22,13 +22,13 @@ pub(super) fn datum<const KEEPS: bool>(
     let value = reader.value(ROOT, 0)?;
     match reader.input.0.len() {
         0 => Ok(value),
-        1 => Err(fault("has 1 byte after its end")),
-        count => Err(fault(format!("has {count} bytes after its end"))),
+        1 => Err(fault("has 1 trailing byte")),
+        count => Err(fault(format!("has {count} trailing bytes"))),
     }
 }
 
 pub(super) fn check_uuid(text: &str) -> Result<(), Misfit> {
-    Uuid::try_parse(text).map(drop).map_err(|_| fault("is no UUID"))
+    Uuid::try_parse(text).map(drop).map_err(|_| fault("is not a UUID"))
 }
 
 struct Reader<'a, const KEEPS: bool> {
@@ -51,7 +51,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
 
     fn choice<'c, T>(&mut self, choices: &'c [T], what: &str) -> Result<&'c T, Misfit> {
         let chosen = usize::try_from(self.long()?).ok().and_then(|index| choices.get(index));
-        chosen.ok_or_else(|| fault(format!("is no {what}")))
+        chosen.ok_or_else(|| fault(format!("is not a {what}")))
     }
 
     fn text(&self, bytes: &[u8]) -> Result<Value, Misfit> {
@@ -62,7 +62,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         self.meter.step(2)?;
         let table = self.table;
         match &table.types[of].shape {
-            // A union holds no union, so this ends.
+            // Unions cannot nest directly, so this terminates.
             Shape::Union(branches) => {
                 let branch = *self.choice(branches, "branch of its union")?;
                 self.value(branch, depth)
@@ -166,7 +166,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
                 element(self).map_err(|misfit| in_element(index, misfit))?;
                 index += 1;
             }
-            // A reader may skip a block by its size, and would then read other values than these.
+            // A reader that skips the block by its size would otherwise see different values.
             if size.is_some_and(|size| size != (before - self.input.0.len()) as i64) {
                 return Err(fault("has a block whose size is wrong"));
             }

@@ -1,4 +1,4 @@
-//! The types of a schema in one array, with every name resolved.
+//! A flat table of an Avro schema's types, with all names resolved.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 use super::parse::{ALIASES, DEFAULT};
 
-/// The position of the datum's own type.
+/// The index of the root type.
 pub(super) const ROOT: usize = 0;
 
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Type {
     pub(super) simple: Option<Schema>,
 }
 
-/// How a type is written. A logical type has the shape of the type beneath it.
+/// A type's wire encoding. A logical type uses that of its underlying type.
 #[derive(Debug)]
 pub(super) enum Shape {
     Null,
@@ -78,7 +78,6 @@ impl Shape {
 }
 
 impl Table {
-    /// The error says what to change.
     pub(super) fn new(schema: &Schema) -> Result<Self, String> {
         let mut table = Self::default();
         table.add(schema, &mut HashMap::new())?;
@@ -179,7 +178,7 @@ impl Table {
 }
 
 impl Type {
-    /// As a sentence names it.
+    /// The type's name in error messages.
     pub(super) fn describe(&self) -> String {
         let base = match (&self.name, &self.shape) {
             (Some(name), Shape::Fixed(size)) => format!("fixed {} of {size} bytes", name.name()),
@@ -192,7 +191,6 @@ impl Type {
         }
     }
 
-    /// Its logical type.
     pub(super) fn logical(&self) -> Option<String> {
         let simple = self.simple.as_ref()?;
         if let Schema::Decimal(decimal) = simple {

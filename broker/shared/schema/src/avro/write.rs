@@ -1,4 +1,4 @@
-//! Writes the value of a rule as a datum.
+//! Encodes a rule value as an Avro datum.
 
 use broker_sql::{Map, Meter, Value};
 
@@ -98,7 +98,7 @@ impl Writer<'_> {
                 let text = to_text(value)?;
                 self.meter.step(symbols.len())?;
                 let index = symbols.iter().position(|symbol| &**symbol == text);
-                self.long(index.ok_or_else(|| fault("is no symbol of its enum"))? as i64)
+                self.long(index.ok_or_else(|| fault("is not a symbol of its enum"))? as i64)
             }
             Shape::Array(_) => Err(wrong_type(value, "an array")),
             Shape::Map(_) | Shape::Record(_) | Shape::Union(_) => Err(wrong_type(value, "a map")),
@@ -139,7 +139,7 @@ impl Writer<'_> {
         self.long(0)
     }
 
-    /// Members that the record lacks are left out.
+    /// Members that the record does not declare are ignored.
     fn record(&mut self, fields: &[Field], members: &Map, depth: usize) -> Result<(), Misfit> {
         for field in fields {
             self.meter.step(4 + field.name.len() / 8)?;
@@ -163,7 +163,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Takes the first branch that holds the value as it is, or else the first that holds it at all.
+    /// Picks the first branch that needs no conversion, or else the first that accepts the value.
     fn union(&mut self, branches: &[usize], value: &Value, depth: usize) -> Result<(), Misfit> {
         let (start, mut closest) = (self.out.len(), None);
         for wants_exact in [true, false] {
@@ -183,8 +183,9 @@ impl Writer<'_> {
                 }
             }
         }
-        Err(closest
-            .unwrap_or_else(|| fault(format!("is {}, which its union can't hold", value.kind()))))
+        Err(closest.unwrap_or_else(|| {
+            fault(format!("is {}, which matches no branch of its union", value.kind()))
+        }))
     }
 
     fn is_exact(&self, of: usize, value: &Value) -> Result<bool, Misfit> {

@@ -1,6 +1,6 @@
-//! Whether one schema accepts all that another does.
+//! JSON Schema compatibility: whether one schema accepts every payload that another does.
 //!
-//! The library decides. A walk over both schemas, side by side, names the difference.
+//! The library decides. A parallel walk over both schemas finds the difference to report.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use crate::format::Reads;
 
 /// The largest schema that is compared.
 pub(super) const SUBSCHEMAS_MAX: usize = 2_000;
-/// How many differing keywords are tried, to find one that loses payloads.
+/// Maximum differing keywords to probe for one that rejects valid payloads.
 const PROBES_MAX: usize = 64;
 /// Keywords that assert nothing, or that the walk enters.
 const PASSED_OVER: &str = "$anchor $comment $defs $id $ref $schema allOf default definitions \
@@ -36,8 +36,8 @@ pub(super) fn reads(reader: &Value, writer: &Value) -> Reads {
     let verdict = if first.is_some() { covers(&lenient, writer, "") } else { strict };
     match (verdict, first) {
         (Some(true), Some(field)) => Reads::Perhaps(format!(
-            "only one of the versions declares the optional field {field}, so a payload fails \
-             that uses this name for something else"
+            "only one of the versions declares the optional field {field}, so a payload that uses \
+             this name differently fails validation"
         )),
         (Some(false), _) => Reads::No(difference(&pairs, writer)),
         _ => Reads::Perhaps(format!("{}, and the effect is unknown", difference(&pairs, writer))),
@@ -49,7 +49,7 @@ fn options() -> CanonicalizeOptions<'static> {
     options.with_pattern_options(pattern::options())
 }
 
-/// Whether `reader` accepts all that the part of `writer` at `pointer` does, if that is known.
+/// Whether `reader` accepts everything that `writer` does at `pointer`; `None` if unknown.
 fn covers(reader: &Value, writer: &Value, pointer: &str) -> Option<bool> {
     let writer = options().prepare(writer).ok()?.canonicalize_at(pointer).ok()?;
     match options().canonicalize(reader).ok()?.covers(&writer).ok()? {
@@ -59,7 +59,7 @@ fn covers(reader: &Value, writer: &Value, pointer: &str) -> Option<bool> {
     }
 }
 
-/// The first difference that loses payloads, or else the first that may.
+/// The first breaking difference, or else the first potentially breaking one.
 fn difference(pairs: &[Pair<'_>], writer: &Value) -> String {
     let mut unproven = None;
     let differences = pairs.iter().flat_map(|pair| pair.differences().map(move |d| (pair, d)));
@@ -129,7 +129,7 @@ impl<'a> Side<'a> {
     }
 }
 
-/// What both versions say about one field.
+/// Both versions' subschemas for one field.
 struct Pair<'a> {
     path: Vec<String>,
     reader: Side<'a>,
@@ -137,7 +137,7 @@ struct Pair<'a> {
 }
 
 impl<'a> Pair<'a> {
-    /// The outermost come first.
+    /// Collects all pairs, outermost first.
     fn all(reader: &'a Value, writer: &'a Value) -> Vec<Self> {
         let top = |root| Side::new(root, [String::new()]);
         let mut pairs = vec![Self { path: Vec::new(), reader: top(reader), writer: top(writer) }];
@@ -189,7 +189,7 @@ impl<'a> Pair<'a> {
         additions
     }
 
-    /// What only the reader demands: each as a sentence, and as a schema of its own.
+    /// Constraints that only the reader has, each as a description and a stand-alone schema.
     fn differences(&self) -> impl Iterator<Item = (String, Value)> {
         let (reader, writer) = (&self.reader, &self.writer);
         let only_one = |name, what| format!("{} is {what} in only one version", self.field(name));

@@ -1,4 +1,4 @@
-//! A definition in JSON or YAML, and the places of its parts.
+//! Parses a JSON or YAML definition, and maps its values to source positions.
 
 use broker_config::text;
 use serde_json::Value;
@@ -12,14 +12,14 @@ const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// Keywords whose text may hold any character.
 const FREE_TEXT: [&str; 6] = ["$comment", "description", "doc", "examples", "pattern", "title"];
 
-/// A text, and what it says.
+/// A source text and its parsed value.
 pub(crate) struct Document {
     text: String,
     pub(crate) value: Value,
 }
 
 impl Document {
-    /// Reads JSON or YAML, with any byte order mark and line ends.
+    /// Parses JSON or YAML, accepting a byte order mark and any line endings.
     pub(crate) fn read(source: &str) -> Result<Self, Mistake> {
         if source.len() > SOURCE_BYTES_MAX {
             let message = "the definition is larger than 1 MiB; shorten it".into();
@@ -30,13 +30,13 @@ impl Document {
         document.value = match payload::strictly(&document.text) {
             Ok(()) => serde_json::from_str(&document.text).map_err(|e| document.not_json(&e))?,
             Err((path, error)) if error.is_data() => {
-                let message = format!("{} is there twice; remove one", reason::field(&path));
+                let message = format!("{} is duplicated; remove one", reason::field(&path));
                 return Err(Mistake { message, ..document.not_json(&error) });
             }
             Err((_, error)) if document.is_meant_as_json() => return Err(document.not_json(&error)),
             // The parser takes more than 1 MiB of stack in a build without optimisation.
             Err(_) => on_deep_stack(|| document.yaml()).unwrap_or_else(|| {
-                Err(Mistake { place: None, message: "the YAML can't be read; write JSON".into() })
+                Err(Mistake { place: None, message: "cannot parse the YAML; use JSON".into() })
             })?,
         };
         let is_unreadable = |name: &str, value: &Value| {
@@ -51,7 +51,7 @@ impl Document {
         }
     }
 
-    /// YAML would read some broken JSON, such as a comment, as part of a name.
+    /// YAML would parse some invalid JSON, such as a comment, as part of a key.
     fn is_meant_as_json(&self) -> bool {
         let start = self.text.trim_start();
         let inside = start.strip_prefix('{').map(str::trim_start);
@@ -79,7 +79,7 @@ impl Document {
         })
     }
 
-    /// Says that the value at `path` has a fault.
+    /// Creates an error for the value at `path`.
     pub(crate) fn mistake(&self, path: &[String], fault: &str) -> Mistake {
         let subject = if path.is_empty() { "the schema".into() } else { reason::field(path) };
         Mistake { place: self.place_of(path), message: format!("{subject} {fault}") }
@@ -91,9 +91,9 @@ impl Document {
         self.mistake(&path.unwrap_or_default(), fault)
     }
 
-    /// Where the value at `path` starts, or else the nearest one around it.
+    /// The position of the value at `path`, or else of its nearest ancestor.
     fn place_of(&self, path: &[String]) -> Option<(u32, u32)> {
-        // YAML lacks the tabs and the surrogates of JSON.
+        // YAML does not accept JSON's tabs and surrogate escapes.
         let text = self.text.replace('\t', " ").replace("\\ud", "\\u0").replace("\\uD", "\\u0");
         let mut events = Parser::new_from_str(&text).map_while(Result::ok).filter(|(event, _)| {
             nesting(event) != 0 || matches!(event, Event::Scalar(..) | Event::Alias(..))
@@ -137,7 +137,7 @@ fn place<T: TryInto<u32>>(line: T, column: T) -> Option<(u32, u32)> {
     line.try_into().ok().filter(|line| *line > 0).zip(column.try_into().ok())
 }
 
-/// The path to the first value that `is_wanted`, which also gets the nearest name above it.
+/// The path to the first value matching `is_wanted`, which also receives the nearest key.
 fn find(
     name: &str,
     value: &Value,

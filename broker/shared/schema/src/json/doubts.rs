@@ -1,24 +1,24 @@
-//! The parts of a valid schema that probably don't do what their author meant.
+//! Warnings about likely mistakes in a valid JSON Schema.
 
 use broker_config::nearest;
 use jsonschema::Draft;
 use serde_json::Value;
 
-/// These are not meant to check anything, so the library doesn't count them as keywords.
+/// Annotations assert nothing, so the library does not list them as keywords.
 const ANNOTATIONS: &str = "$comment $defs $id $vocabulary contentEncoding contentMediaType default \
                            deprecated description examples readOnly title writeOnly";
-/// The keywords that a doubt offers.
+/// The keywords suggested for a misspelling.
 const COMMON: &str = "$ref $schema additionalProperties allOf anyOf const contains \
                       dependentRequired enum exclusiveMaximum exclusiveMinimum format items \
                       maxItems maxLength maxProperties maximum minItems minLength minProperties \
                       minimum multipleOf oneOf pattern patternProperties prefixItems properties \
                       propertyNames required type uniqueItems";
-/// A longer name is no misspelt keyword.
+/// A longer name is not treated as a misspelt keyword.
 const KEYWORD_BYTES_MAX: usize = 32;
 const BOOLEAN: &str = "may stand for a name such as y or off, which kubectl reads as a boolean; \
                        put that name in quotes";
 
-/// The doubtful members of one subschema, each with the rest of a sentence.
+/// The suspect members of one subschema, each with its warning text.
 pub(super) fn of(schema: &Value, draft: Draft) -> impl Iterator<Item = (&Value, String)> {
     let unknown = schema.as_object().into_iter().flatten().filter(move |(name, _)| {
         !draft.is_known_keyword(name)
@@ -32,9 +32,9 @@ pub(super) fn of(schema: &Value, draft: Draft) -> impl Iterator<Item = (&Value, 
 }
 
 fn no_keyword(name: &str, draft: Draft) -> String {
-    let doubt = "is no keyword of this draft, so it checks nothing";
+    let doubt = "is not a keyword of this draft, so it is ignored";
     let known = Vec::from_iter(COMMON.split(' ').filter(|word| draft.is_known_keyword(word)));
-    // A keyword of a later draft is spelt right.
+    // A keyword from a later draft is not a misspelling.
     let may_be_misspelt =
         name.len() <= KEYWORD_BYTES_MAX && !Draft::default().is_known_keyword(name);
     match may_be_misspelt.then(|| nearest(name, &known)).flatten() {

@@ -1,7 +1,7 @@
-//! JSON that makes the library pay for every look at it.
+//! A JSON representation that charges the meter for every access by the validator.
 //!
-//! The library's traits for instances can't return an error. So a run that can't pay unwinds to
-//! [`Run::within`]. That calls no panic hook, and the library keeps no state beyond a run.
+//! The library's instance traits cannot return errors, so a run that exceeds its budget unwinds to
+//! [`Run::within`]. No panic hook runs, and the library keeps no state between runs.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -17,23 +17,23 @@ use serde_json::{Number, Value};
 use super::payload::{Member, Outline, Tree, price_of};
 use crate::format::Misfit;
 
-/// The steps that are taken on credit.
+/// Steps that may accumulate before the meter is charged.
 const CREDIT: usize = 1_024;
-/// The stack that a run may take before it enters another level of the payload.
+/// Stack limit, checked before entering each nesting level of the payload.
 const STACK_BYTES_MAX: usize = 768 << 10;
 
-/// The steps for a byte, by the schema's most expensive keyword for it.
+/// Steps per byte, set by the schema's most expensive applicable keyword.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Prices {
     pub(super) string: usize,
     pub(super) name: usize,
-    /// The further steps for a whole error. That of a `not` holds a copy of its subschema.
+    /// Extra steps to build an error. A `not` error contains a copy of its subschema.
     pub(super) error: usize,
     /// Whether a string may be parsed as a regular expression.
     pub(super) has_regex_format: bool,
 }
 
-/// The account of one payload. It lives on the stack, and so marks where the recursion starts.
+/// Cost accounting for one payload. Its stack address marks the base of the recursion.
 pub(super) struct Run<'a> {
     meter: &'a Meter,
     prices: Prices,
@@ -41,7 +41,7 @@ pub(super) struct Run<'a> {
     paid: Cell<usize>,
     owed: Cell<usize>,
     limit: Cell<usize>,
-    /// The memory that the current keyword takes beside the tree.
+    /// Scratch memory used by the current keyword.
     scratch: Cell<usize>,
 }
 
@@ -59,7 +59,7 @@ impl<'a> Run<'a> {
         self.paid.get()
     }
 
-    /// Stops `work` when the meter is empty, or the whole run has taken `limit` steps.
+    /// Aborts `work` when the meter is exhausted, or the whole run has taken `limit` steps.
     pub(super) fn within<T>(&self, limit: usize, work: impl FnOnce() -> T) -> Result<T, Misfit> {
         self.limit.set(limit);
         let result = catch_unwind(AssertUnwindSafe(work)).map_err(|cause| {
@@ -84,7 +84,7 @@ impl<'a> Run<'a> {
 
     #[cold]
     fn settle_or_stop(&self) {
-        // Work pays before it starts, so a price beyond the limit is for work that never happens.
+        // Work is charged in advance, so any cost beyond the limit is for work that never runs.
         let (owed, room) = (self.owed.get(), self.limit.get().saturating_sub(self.paid.get()));
         self.owed.set(owed.min(room));
         if let Err(misfit) = self.settle() {
@@ -95,7 +95,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Adds to the scratch memory, and stops if there is no room for it.
+    /// Adds to the scratch memory, and aborts if that exceeds the budget.
     fn take(&self, bytes: usize) {
         self.scratch.set(self.scratch.get() + bytes);
         if let Err(error) = self.meter.afford(self.outline.bytes + self.scratch.get()) {
@@ -103,8 +103,8 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The library's parser looks at all earlier groups for each name of a group, and for each
-    /// reference to one. It keeps a record of each open group and each reference.
+    /// The regex parser scans all earlier groups for each named group and each reference. It also
+    /// allocates for each open group and each reference.
     #[cold]
     fn pay_for_regex(&self, text: &str) {
         let names = text.matches("(?<").count() + text.matches("\\k<").count();
@@ -145,7 +145,7 @@ impl Json for Metered {
     type PreparedKey = String;
     type StringBuffer = ();
 
-    // A look-up is a pass over the members too, so one pass beats several of them.
+    // Each lookup is a linear scan, so one iteration is cheaper than several lookups.
     const KEYS_PER_LOOKUP: usize = 1 << 16;
     const MEMBERS_PER_PROPERTY: usize = 1 << 16;
     const ACYCLIC: bool = true;
@@ -154,7 +154,7 @@ impl Json for Metered {
         key.to_owned()
     }
 
-    /// The library reaches names by `try_for_each_name_node`, which has the run of the payload.
+    /// The library visits keys through `try_for_each_name_node`, which has the payload's run.
     fn with_string_node<T>((): &mut (), string: &str, f: impl FnOnce(PaidNode<'_>) -> T) -> T {
         let meter = Meter::for_gate(string.len());
         let run = Run::new(&meter, Prices::default(), Outline::default());
@@ -169,18 +169,18 @@ impl<'a> PaidNode<'a> {
         self.inner
     }
 
-    /// The string, at the price of comparing it.
+    /// Returns the string, charging for one comparison.
     fn text(&self) -> Option<&'a str> {
         let Tree::Text(text) = self.look() else { return None };
         self.run.pay(text.len() / 8);
         Some(text)
     }
 
-    /// Appends bytes that are the same for equal values, and only for those.
+    /// Appends a canonical encoding, which is identical exactly for equal values.
     fn write_key(&self, out: &mut Vec<u8>) {
         let mut write = |tag: u8, length: usize, bytes: &[u8]| {
             self.run.pay(4 + bytes.len() / 2);
-            // A list that grows may be half empty.
+            // A growing vector may have twice the capacity it needs.
             self.run.take(2 * (1 + size_of::<usize>() + bytes.len()));
             out.push(tag);
             out.extend(length.to_le_bytes().iter().chain(bytes));
@@ -289,7 +289,7 @@ impl<'a> Node<'a, Metered> for PaidNode<'a> {
         }
     }
 
-    /// Only errors ask for it, so this pays for an error and its path. Containers come empty.
+    /// Only used for errors, so it charges for an error and its path. Containers are left empty.
     fn to_value(&self) -> Cow<'a, Value> {
         let Outline { depth, longest_name, .. } = self.run.outline;
         self.run.pay(100 + self.run.prices.error + depth * (2 + longest_name / 2));
@@ -302,7 +302,7 @@ impl<'a> Node<'a, Metered> for PaidNode<'a> {
         })
     }
 
-    /// The library asks at each reference that it may have followed before.
+    /// The library calls this at each reference that it may have followed before.
     fn identity(&self) -> Option<NodeIdentity> {
         self.run.pay(4);
         Some(NodeIdentity::new(std::ptr::from_ref(self.inner).addr()))
@@ -361,7 +361,7 @@ impl<'a> Array<'a, Metered> for Paid<'a, &'a [Tree<'a>]> {
         Paid { inner: self.inner.iter(), run: self.run }
     }
 
-    /// It sorts, because a device can make the library's hashes collide.
+    /// Sorts instead of hashing, because a client can force collisions in the library's hash.
     fn is_unique(&self) -> bool {
         self.run.pay(sorting(self.inner.len()));
         self.run.take(2 * size_of::<Vec<u8>>() * self.inner.len());

@@ -1,6 +1,6 @@
-//! JSON Schema, drafts 4 to 2020-12.
+//! The JSON Schema format, drafts 4 to 2020-12.
 //!
-//! The library `jsonschema` validates. These modules bound its work and word its answers.
+//! The `jsonschema` crate validates. These modules bound its work and format its errors.
 
 mod compare;
 pub(crate) mod document;
@@ -18,25 +18,25 @@ use std::fmt;
 
 use broker_config::SchemaText;
 use broker_sql::{Meter, Value};
-use jsonschema::{ValidationError, Validator};
+use jsonschema::Validator;
 
 use self::document::Document;
 use self::metered::{Metered, Run};
 use self::survey::Survey;
 use crate::format::{Format, Misfit, Mistake, Reads};
 
-/// The stack for the library's recursion over a schema. Only what it uses takes memory.
+/// Stack size for the library's recursion over a schema. Only used pages take memory.
 const DEEP_STACK_BYTES: usize = 64 << 20;
-/// So many subschemas can be freed on any stack.
+/// Up to this many subschemas can be dropped safely on any stack.
 const SHALLOW_SUBSCHEMAS: usize = 400;
-/// The steps that finding a reason may take, beyond three times those of the check and an error.
+/// Step budget for explaining a failure, on top of 3 times the cost of check and error.
 const REASON_STEPS: usize = 30_000;
 
 struct JsonSchema {
     definition: serde_json::Value,
     survey: Survey,
     declared: reason::Declared,
-    /// It is there until the drop.
+    /// `Some` until dropped.
     validator: Option<Validator<Metered>>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, Mistake> {
     Ok(Box::new(compiled?))
 }
 
-/// Gives nothing if `work` panics, or no thread starts.
+/// Returns `None` if `work` panics or the thread cannot be spawned.
 fn on_deep_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
     let thread = std::thread::Builder::new().name("schema".into()).stack_size(DEEP_STACK_BYTES);
     std::thread::scope(|scope| thread.spawn_scoped(scope, work).ok()?.join().ok())
@@ -71,10 +71,10 @@ impl JsonSchema {
         Ok(Self { definition: document.value, survey, declared, validator: Some(validator) })
     }
 
-    /// Whether the payload fits. With `needs_reason`, one that doesn't gives an error.
+    /// Whether the payload is valid. With `needs_reason`, an invalid one returns an error.
     fn validate(&self, payload: &[u8], meter: &Meter, needs_reason: bool) -> Result<bool, Misfit> {
         let (tree, outline) = payload::parse(payload, meter, &self.declared)?;
-        let unexplained = || Misfit::new("", "does not fit the schema");
+        let unexplained = || Misfit::new("", "does not match the schema");
         let validator = self.validator.as_ref().ok_or_else(unexplained)?;
         let run = Run::new(meter, self.survey.prices, outline);
         let fits = run.within(usize::MAX, || validator.is_valid(run.node(&tree)))?;
@@ -94,8 +94,8 @@ impl JsonSchema {
     }
 }
 
-/// The end of a mistake's sentence, if its cause is likely.
-fn advice(definition: &serde_json::Value, error: &ValidationError<'_>) -> String {
+/// A hint to append to a compile error, if there is a likely cause.
+fn advice(definition: &serde_json::Value, error: &jsonschema::ValidationError<'_>) -> String {
     let is_null = |name: &serde_json::Value| name.is_null();
     let found = error.instance();
     if error.instance_path().as_str().ends_with("/type")
@@ -155,7 +155,7 @@ impl Format for JsonSchema {
 }
 
 impl Drop for JsonSchema {
-    /// The library frees a chain of references by recursion.
+    /// The library drops a chain of references recursively.
     fn drop(&mut self) {
         if self.survey.subschemas > SHALLOW_SUBSCHEMAS {
             on_deep_stack(|| self.validator = None);

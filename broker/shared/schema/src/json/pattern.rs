@@ -1,4 +1,4 @@
-//! Regular expressions: which are accepted, and what a byte costs.
+//! Validation and cost estimation of regular expressions in JSON Schemas.
 
 use jsonschema::{PatternOptions, Regex};
 use regex_automata::dfa::{StartKind, dense};
@@ -7,17 +7,17 @@ use regex_syntax::hir::{Hir, HirKind};
 
 const SOURCE_BYTES_MAX: usize = 2_048;
 const COMPILED_BYTES_MAX: usize = 2 << 20;
-/// The library's cache of states. A pattern whose states all fit takes a step for a byte.
+/// The library's state cache size. If all states fit, matching costs one step per byte.
 const CACHE_BYTES: usize = 1 << 20;
-/// So few positions are cheap even without the cache.
+/// Patterns with at most this many positions are cheap even without the cache.
 const NARROW: usize = 4;
 
-/// The engine that needs linear time.
+/// Selects the linear-time engine.
 pub(super) fn options() -> PatternOptions<Regex> {
     PatternOptions::regex().size_limit(2 * COMPILED_BYTES_MAX).dfa_size_limit(CACHE_BYTES)
 }
 
-/// The steps that a byte may take, and the memory of the compiled pattern; or its fault.
+/// Validates a pattern, and returns its worst-case steps per byte and compiled size.
 pub(super) fn cost(pattern: &str) -> Result<(usize, usize), String> {
     if pattern.len() > SOURCE_BYTES_MAX {
         return Err(format!("is longer than {SOURCE_BYTES_MAX} bytes; shorten it"));
@@ -36,7 +36,7 @@ pub(super) fn cost(pattern: &str) -> Result<(usize, usize), String> {
         .nfa_size_limit(Some(COMPILED_BYTES_MAX))
         .which_captures(WhichCaptures::None);
     let nfa = thompson::Compiler::new().configure(limited).build_from_hir(&hir).map_err(|_| {
-        "is too large when compiled; lower its counts of repetitions, or use maxLength".to_owned()
+        "is too large when compiled; lower its repetition counts, or use maxLength".to_owned()
     })?;
     let whole = dense::Config::new()
         .start_kind(StartKind::Unanchored)
@@ -48,7 +48,7 @@ pub(super) fn cost(pattern: &str) -> Result<(usize, usize), String> {
     Ok((steps, nfa.memory_usage()))
 }
 
-/// How many places in the pattern a search may have to follow at once.
+/// How many pattern positions a search may have to track at once.
 fn positions(hir: &Hir) -> usize {
     match hir.kind() {
         HirKind::Empty => 0,

@@ -1,6 +1,6 @@
-//! From the bytes of a payload to a tree that the library can walk.
+//! Parses a JSON payload into a tree for the validator.
 //!
-//! `serde_json` parses. Its own `Value` would copy every string, and take a repeated name in silence.
+//! Uses `serde_json`, but not its `Value`, which copies every string and accepts duplicate keys.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -14,12 +14,12 @@ use serde_json::Number;
 use super::reason;
 use crate::format::Misfit;
 
-/// The deepest nesting. Rules read no deeper either.
+/// Maximum nesting depth. Rules have the same limit.
 const DEPTH_MAX: usize = 64;
-/// Up to so many names, a look at each finds a repeated one faster than a set does.
+/// Up to this many keys, a linear scan finds duplicates faster than a set.
 const FEW_NAMES: usize = 16;
 
-/// A JSON value. A string without escapes stays in the payload.
+/// A JSON value. Strings without escapes borrow from the payload.
 pub(crate) enum Tree<'a> {
     Null,
     Bool(bool),
@@ -44,7 +44,7 @@ impl Tree<'_> {
     }
 }
 
-/// The memory of a payload's tree, and what bounds the length of a path in it.
+/// The memory use of a payload's tree, and bounds on its path lengths.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Outline {
     pub(super) bytes: usize,
@@ -54,8 +54,8 @@ pub(crate) struct Outline {
 
 /// Parses a payload, which may start with a byte order mark.
 ///
-/// A name that an object has twice is refused: the check would see only one value, and a consumer
-/// may take the other.
+/// Duplicate keys are rejected: validation would see only one value, and a consumer might use the
+/// other.
 pub(crate) fn parse<'a>(
     payload: &'a [u8],
     meter: &Meter,
@@ -75,38 +75,38 @@ pub(crate) fn parse<'a>(
     match reader.read(text) {
         Ok(tree) => Ok((tree, reader.outline)),
         Err(error) => Err(reader.stop.unwrap_or_else(|| match error.is_data() {
-            true => Misfit::new(declared.field(&reader.path, &reader.is_index), "is there twice"),
+            true => Misfit::new(declared.field(&reader.path, &reader.is_index), "is duplicated"),
             false => Misfit::new("", format!("is not JSON: {error}")),
         })),
     }
 }
 
-/// Reads a definition. A repeated name is an error of the data, and comes with its path.
+/// Parses a definition. A duplicate key is returned as a data error, with its path.
 pub(super) fn strictly(text: &str) -> Result<(), (Vec<String>, serde_json::Error)> {
     let mut reader = Reader::default();
     reader.read(text).map(drop).map_err(|error| (reader.path, error))
 }
 
-/// The check of draft 7's `contentMediaType`. The library's own builds a tree that no meter sees.
+/// Checks draft 7's `contentMediaType`. The library's own check builds an unmetered tree.
 pub(super) fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// The further steps of a float. Parsing and `multipleOf` use big integers far from 1.
+/// Extra steps for a float. Parsing and `multipleOf` use big integers far from 1.
 pub(super) fn price_of(float: f64) -> usize {
     if float == 0.0 || (1e-15..1e15).contains(&float.abs()) { 3 } else { 100 }
 }
 
 #[derive(Default)]
 struct Reader<'m> {
-    /// Only a payload has a meter, and a limit to its depth.
+    /// Only payloads are metered and depth-limited.
     meter: Option<&'m Meter>,
     outline: Outline,
-    /// The limit that has stopped it.
+    /// The limit error that stopped parsing.
     stop: Option<Misfit>,
-    /// The way to an error.
+    /// The path to the error.
     path: Vec<String>,
-    /// Which of its steps lead into arrays.
+    /// Which path segments are array indexes.
     is_index: Vec<bool>,
 }
 
@@ -139,7 +139,7 @@ impl Reader<'_> {
     }
 }
 
-/// Reads one value, which `depth` arrays and objects contain.
+/// Parses one value at nesting level `depth`.
 struct Level<'r, 'm> {
     reader: &'r mut Reader<'m>,
     depth: usize,
@@ -161,7 +161,7 @@ impl<'m> Level<'_, 'm> {
         Level { reader: self.reader, depth: self.depth }
     }
 
-    /// A list pays when it grows, for all that then fits. Both of its allocations exist for a moment.
+    /// Charges for the new capacity on growth. The old and new allocations briefly coexist.
     #[inline]
     fn push<T, E: Error>(&mut self, list: &mut Vec<T>, item: T) -> Result<(), E> {
         if list.len() == list.capacity() {

@@ -1,4 +1,4 @@
-//! The library's errors in our words. They quote the schema, and of a payload only names.
+//! Formats JSON Schema validation errors. They quote the schema and payload keys, never values.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ const NAME_CHARS_MAX: usize = 40;
 const FIELD_BYTES_MAX: usize = 160;
 const QUOTE_CHARS_MAX: usize = 100;
 
-/// The path to the value that fails, and its fault.
+/// The path to the invalid value, and the error text.
 pub(super) fn of(error: &ValidationError<'_>) -> (Vec<String>, String) {
     let segments = error.instance_path().as_str().split('/').skip(1);
     let mut path: Vec<_> =
@@ -40,7 +40,7 @@ pub(super) fn of(error: &ValidationError<'_>) -> (Vec<String>, String) {
                 None if context.iter().all(|branch| !types(branch).is_empty()) => {
                     wrong_type(error.instance(), context.iter().flat_map(types).collect())
                 }
-                None => "fits none of the schema's alternatives".into(),
+                None => "matches none of the schema's alternatives".into(),
             }
         }
         Kind::Type { kind } => wrong_type(error.instance(), types_of(kind)),
@@ -49,7 +49,7 @@ pub(super) fn of(error: &ValidationError<'_>) -> (Vec<String>, String) {
     (path, fault)
 }
 
-/// The first error of the alternative that the value was meant to fit, if that is clear.
+/// The first error of the closest alternative, unless there is a tie.
 fn closest<'a>(
     branches: impl Iterator<Item = &'a Vec<ValidationError<'static>>>,
 ) -> Option<&'a ValidationError<'static>> {
@@ -65,7 +65,7 @@ fn closest<'a>(
     }
 }
 
-/// The types that an alternative asks for, if the value of `outer` has none of them.
+/// The types that an alternative requires, if the value of `outer` has none of them.
 fn wanted_types(branch: &[ValidationError<'_>], outer: &ValidationError<'_>) -> Vec<JsonType> {
     let wanted = branch.iter().find_map(|error| match error.kind() {
         Kind::Type { kind } if error.instance_path() == outer.instance_path() => Some(kind),
@@ -117,12 +117,12 @@ fn fault(kind: &Kind) -> String {
         }
         Kind::MaxProperties { limit } => format!("has more than {}", count(*limit, "field")),
         Kind::MinProperties { limit } => format!("has fewer than {}", count(*limit, "field")),
-        Kind::Contains => "has no element of the required kind".into(),
+        Kind::Contains => "has no element matching `contains`".into(),
         Kind::MaxContains { limit } => {
-            format!("has more than {} of the limited kind", count(*limit, "element"))
+            format!("has more than {} matching `contains`", count(*limit, "element"))
         }
         Kind::MinContains { limit } => {
-            format!("has fewer than {} of the required kind", count(*limit, "element"))
+            format!("has fewer than {} matching `contains`", count(*limit, "element"))
         }
         Kind::UniqueItems => "has the same element twice".into(),
         Kind::UnevaluatedItems { .. } => "has an element that is not allowed".into(),
@@ -137,10 +137,10 @@ fn fault(kind: &Kind) -> String {
             format!("is not in the format {}", cut(name, NAME_CHARS_MAX))
         }
         Kind::FalseSchema => "is not allowed".into(),
-        Kind::Not { schema } => format!("must not fit {}", quote(schema)),
-        Kind::OneOfMultipleValid { .. } => "fits more than one alternative of oneOf".into(),
-        Kind::Referencing(error) => format!("has a wrong reference: {error}"),
-        other => format!("does not fit the keyword {}", other.keyword()),
+        Kind::Not { schema } => format!("must not match {}", quote(schema)),
+        Kind::OneOfMultipleValid { .. } => "matches more than one alternative of oneOf".into(),
+        Kind::Referencing(error) => format!("has an invalid reference: {error}"),
+        other => format!("does not satisfy the keyword {}", other.keyword()),
     }
 }
 
@@ -173,7 +173,7 @@ impl Declared {
         Self(keys)
     }
 
-    /// As [`field`]. `is_index` tells for each step whether it leads into an array.
+    /// As [`field`]. `is_index` marks the segments that are array indexes.
     pub(super) fn field(&self, path: &[String], is_index: &[bool]) -> Sensitive {
         let redacted = path.iter().zip(is_index).map(|(name, is_index)| {
             if *is_index || self.0.contains(name) { name.clone() } else { UNDECLARED.to_owned() }
@@ -181,7 +181,7 @@ impl Declared {
         Sensitive::new(field(&Vec::from_iter(redacted)), field(path))
     }
 
-    /// The same for a path in a payload. A key that consists of digits is no index.
+    /// As [`Self::field`], using the payload to tell numeric keys from indexes.
     pub(super) fn field_in(&self, path: &[String], payload: &Tree<'_>) -> Sensitive {
         let mut at = Some(payload);
         let is_index = path.iter().map(|name| {
@@ -197,7 +197,7 @@ impl Declared {
     }
 }
 
-/// A path such as `readings[2].temperature`. A long one loses its start.
+/// Formats a path such as `readings[2].temperature`. Long paths are truncated at the start.
 pub(super) fn field(path: &[String]) -> String {
     let mut field = String::new();
     for name in path.iter().rev() {
@@ -215,7 +215,7 @@ pub(super) fn field(path: &[String]) -> String {
     field.strip_prefix('.').unwrap_or(&field).to_owned()
 }
 
-/// The start of a text, without the characters that MQTT's strings and terminals must not get.
+/// Truncates text, and filters characters that are unsafe for MQTT strings and terminals.
 fn cut(text: &str, chars_max: usize) -> String {
     let is_noncharacter = |c| matches!(c, '\u{FDD0}'..='\u{FDEF}') || c as u32 & 0xFFFE == 0xFFFE;
     let safe = |c: char| if c.is_control() || is_noncharacter(c) { '?' } else { c };

@@ -1,5 +1,5 @@
-//! A walk over a schema before the library compiles it. It refuses what no meter could bound, and
-//! finds the mistakes for which the library names no place.
+//! Static analysis of a JSON Schema before compilation. It rejects constructs that cannot be
+//! metered, and locates errors for which the library reports no position.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,19 +15,19 @@ use crate::format::Mistake;
 const SUBSCHEMAS_MAX: usize = 10_000;
 /// The longest chain of subschemas that apply to the same value.
 const IN_PLACE_MAX: usize = 32;
-/// The place of each takes a search through the document.
+/// Maximum warnings. Locating each one requires a search of the document.
 const DOUBTS_MAX: usize = 8;
 const PATTERNS_MAX: usize = 256;
 const PATTERNS_BYTES_MAX: usize = 8 << 20;
-/// The steps for a byte of a string that is parsed as JSON or as a regular expression.
+/// Steps per byte for a string that is parsed as JSON or as a regular expression.
 const PARSING_PRICE: usize = 16;
 const BASE: &str = "dunlin://schema/root";
-const DRAFTS: &str = "names no known draft; use https://json-schema.org/draft/2020-12/schema, \
-                      or that of 2019-09, 7, 6 or 4";
-const DANGLING: &str = "leads to no schema in this definition. A reference never reaches a file \
-                        or the network: copy its target into $defs";
+const DRAFTS: &str = "is not a known draft; use https://json-schema.org/draft/2020-12/schema, or \
+    the URI of draft 2019-09, 7, 6 or 4";
+const DANGLING: &str = "does not resolve to a schema in this definition. References to files or \
+    URLs are not followed: copy the target into $defs";
 
-/// What a schema costs, and what is doubtful in it.
+/// A schema's cost estimates and warnings.
 #[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) subschemas: usize,
@@ -35,7 +35,7 @@ pub(super) struct Survey {
     pub(super) doubts: Vec<String>,
 }
 
-/// Answers every address with `null`, so that the walk meets the reference that named it.
+/// Resolves every external URI to `null`, so that the walk can report the reference.
 struct Nowhere;
 
 impl Retrieve for Nowhere {
@@ -44,7 +44,7 @@ impl Retrieve for Nowhere {
     }
 }
 
-/// For each subschema those that apply to the same value, with the part of the text that says so.
+/// Maps each subschema to those applied to the same value, with the node that applies them.
 type InPlace<'a> = BTreeMap<*const Value, Vec<(&'a Value, &'a Value)>>;
 
 impl Survey {
@@ -55,7 +55,7 @@ impl Survey {
         }
         let draft = draft_of(root, Draft::default(), document)?;
         let unusable = |error: jsonschema::ReferencingError| {
-            document.mistake(&[], &format!("has a wrong $id or $ref: {error}"))
+            document.mistake(&[], &format!("has an invalid $id or $ref: {error}"))
         };
         let registry = Registry::new().retriever(Nowhere).draft(draft).add(BASE, root);
         let registry = registry.and_then(|builder| builder.prepare()).map_err(unusable)?;
@@ -120,7 +120,7 @@ fn written_in_place(schema: &Value) -> impl Iterator<Item = &Value> {
     single.chain(lists.flatten()).chain(maps).filter(|part| part.is_object())
 }
 
-/// The library follows these chains without a look at the payload, so no meter sees them.
+/// The library follows these chains without accessing the payload, so they are unmetered.
 struct Chains<'a> {
     in_place: &'a InPlace<'a>,
     /// A subschema on the current chain has no length yet.
@@ -136,7 +136,7 @@ impl<'a> Chains<'a> {
             let below = match self.lengths.get(&std::ptr::from_ref(next)) {
                 Some(Some(length)) => *length,
                 Some(None) => {
-                    let fault = "leads back to itself without entering a field or an element";
+                    let fault = "refers back to itself without entering a field or an element";
                     return Err((cause, format!("{fault}; remove the cycle")));
                 }
                 None if above < IN_PLACE_MAX => self.length(next, above + 1)?,
@@ -160,7 +160,7 @@ struct Patterns<'a> {
 }
 
 impl Patterns<'_> {
-    /// Raises the prices to those of one subschema.
+    /// Raises the cost estimates to cover one subschema.
     fn raise(&mut self, prices: &mut Prices, schema: &Value) -> Result<(), Mistake> {
         let mut string = usize::from(schema.get("format").is_some());
         if schema["format"] == "regex" || schema.get("contentMediaType").is_some() {
@@ -190,7 +190,8 @@ impl Patterns<'_> {
         self.bytes += bytes;
         if self.known.len() > PATTERNS_MAX || self.bytes > PATTERNS_BYTES_MAX {
             let fault = format!(
-                "is one pattern too many: a schema may have {PATTERNS_MAX}, which take {} MiB",
+                "exceeds the pattern limit: a schema may have {PATTERNS_MAX} patterns, using {} \
+                 MiB in total",
                 PATTERNS_BYTES_MAX >> 20
             );
             return Err(self.document.mistake_in(part, &fault));

@@ -1,5 +1,5 @@
-//! Whether one message reads another. Numbers, types and names must stay, since rules read fields
-//! by name. Fields, values of open enums and messages may come and go.
+//! Protobuf compatibility checks. Numbers, types and names must not change, since rules read fields
+//! by name. Fields, open enum values and messages may be added or removed.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use super::Protobuf;
 use super::table::is_closed;
 use crate::format::Reads;
 
-/// How many fields and values are compared. Each message may meet each of the other version.
+/// Maximum fields and values to compare. The worst case is quadratic.
 const COMPARED_MAX: usize = 200_000;
 
 pub(super) fn reads(reader: &Protobuf, writer: &Protobuf) -> Reads {
@@ -104,7 +104,7 @@ impl Comparison {
         }
         let unknown = theirs.fields().find(|field| ours.get_field(field.number()).is_none());
         if let Some(field) = unknown.filter(|_| !self.allows_unknown) {
-            self.doubt(|| format!("{} is unknown to one version, which refuses it", label(&field)));
+            self.doubt(|| format!("{} is unknown to one version, which rejects it", label(&field)));
         }
         Ok(())
     }
@@ -152,7 +152,7 @@ impl Comparison {
         let [our_default, their_default] =
             [ours, theirs].map(|field| field.field_descriptor_proto().default_value.as_ref());
         if our_default != their_default && ours.default_value() != theirs.default_value() {
-            return Err(format!("{label} has another default in each version"));
+            return Err(format!("{label} has a different default in each version"));
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Comparison {
                         moved.number()
                     ));
                 }
-                // With aliases, one of a number's names may come or go.
+                // With aliases, one of a number's names may be added or removed.
                 (None, Some(alias)) if theirs.get_value_by_name(alias.name()).is_some() => {}
                 (None, Some(other)) => {
                     return Err(format!(
@@ -184,7 +184,7 @@ impl Comparison {
                     ));
                 }
                 (None, None) if is_closed(ours) => {
-                    return Err(format!("{} is unknown to one version, which refuses it", label()));
+                    return Err(format!("{} is unknown to one version, which rejects it", label()));
                 }
                 (None, None) => self.doubt(|| format!("{} has no name in one version", label())),
             }

@@ -1,4 +1,4 @@
-//! From the library's message to the value that rules read.
+//! Converts a decoded Protobuf message to a rule value.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage, Value as Decod
 
 use crate::binary::{from_float, from_single};
 
-/// The fields by their declared names. One that was not sent has its default if its type can't
-/// tell the difference, and is left out otherwise.
+/// Maps fields by declared name. An unset field is omitted if it tracks presence, and otherwise has
+/// its default.
 pub(super) fn message(message: &DynamicMessage, meter: &Meter) -> Result<Value, EvalError> {
     let (descriptor, mut map) = (message.descriptor(), Map::new());
     meter.step(6 * (descriptor.fields().len() + descriptor.extensions().len()))?;

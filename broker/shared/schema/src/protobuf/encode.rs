@@ -1,4 +1,4 @@
-//! From the value of a rule to the library's message.
+//! Converts a rule value to a Protobuf message.
 
 use std::collections::HashMap;
 
@@ -16,10 +16,10 @@ use crate::binary::{
 };
 use crate::format::{Misfit, UNDECLARED};
 
-/// The longest part of an unknown key that a reason names, in bytes.
+/// Maximum length of an unknown key quoted in an error, in bytes.
 const KEY_BYTES_MAX: usize = 40;
 
-/// An extension goes by its own name, unless a field has that.
+/// An extension is keyed by its short name, unless a field has the same name.
 pub(super) fn key_of(extension: &ExtensionDescriptor) -> &str {
     match extension.containing_message().get_field_by_name(extension.name()) {
         Some(_) => extension.full_name(),
@@ -71,7 +71,7 @@ impl Builder<'_> {
             self.check_oneof(message, &field)?;
             let encoded =
                 self.field(&field.kind(), field.is_list(), field.is_map(), value, depth)?;
-            return message.try_set_field(&field, encoded).map_err(|_| fault("has another type"));
+            return message.try_set_field(&field, encoded).map_err(|_| fault("has the wrong type"));
         }
         self.meter.step(10 * of.extensions().len())?;
         match of.extensions().find(|extension| key_of(extension) == key) {
@@ -82,16 +82,16 @@ impl Builder<'_> {
                 Ok(())
             }
             None if self.skips_unknown => Ok(()),
-            None => Err(fault(format!("is no field of {}", of.name()))),
+            None => Err(fault(format!("is not a field of {}", of.name()))),
         }
     }
 
-    /// The library would drop the earlier member without a word.
+    /// The library would silently drop the earlier member.
     fn check_oneof(&self, message: &DynamicMessage, field: &FieldDescriptor) -> Result<(), Misfit> {
         let Some(oneof) = field.containing_oneof() else { return Ok(()) };
         self.meter.step(6 * oneof.fields().len())?;
         match oneof.fields().find(|other| message.has_field(other)) {
-            Some(other) => Err(fault(format!("and {} exclude each other", other.name()))),
+            Some(other) => Err(fault(format!("and {} are mutually exclusive", other.name()))),
             None => Ok(()),
         }
     }
@@ -135,12 +135,12 @@ impl Builder<'_> {
             _ => Value::Big(key.into()),
         };
         self.meter.step(key.len())?;
-        self.single(kind, &value, 0)?.into_map_key().ok_or_else(|| fault("has another type"))
+        self.single(kind, &value, 0)?.into_map_key().ok_or_else(|| fault("has the wrong type"))
     }
 
     fn single(&self, kind: &Kind, value: &Value, depth: usize) -> Result<Encoded, Misfit> {
         self.meter.hold(VALUE_BYTES)?;
-        // The library measures a value again for each message around it.
+        // The library recomputes a value's length for each enclosing message.
         self.meter.step(8 + 4 * depth)?;
         let paid = |bytes: &[u8]| self.meter.allocate(bytes.len());
         Ok(match kind {
@@ -168,7 +168,7 @@ impl Builder<'_> {
             Kind::Enum(of) => Encoded::EnumNumber(match value.as_str() {
                 Some(name) => {
                     let named = of.get_value_by_name(name);
-                    named.ok_or_else(|| fault("is no value of its enum"))?.number()
+                    named.ok_or_else(|| fault("is not a value of its enum"))?.number()
                 }
                 None => to_integer(value, "int32")?,
             }),

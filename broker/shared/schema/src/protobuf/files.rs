@@ -1,4 +1,4 @@
-//! From `.proto` texts or a descriptor set to descriptors. No file is read.
+//! Compiles `.proto` sources or a descriptor set into descriptors, without file IO.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -18,19 +18,19 @@ use crate::format::Mistake;
 const SOURCE: &str = "(source)";
 /// The compiler follows imports by recursion.
 const FILES_MAX: usize = 100;
-/// The messages, fields, values, options and the like of all files. The compiler's time for
-/// mistakes grows with their square.
+/// Maximum messages, fields, values, options and so on across all files. The compiler's error
+/// reporting takes quadratic time.
 const DECLARATIONS_MAX: usize = 10_000;
-/// The parts of an option's name, and the messages in its value. The compiler recurses for each.
+/// Maximum name parts and nested messages in an option. The compiler recurses for each.
 const OPTION_PARTS_MAX: usize = 32;
-/// The compiler copies a name into the full names of all below it.
+/// The compiler copies a name into the full name of every nested declaration.
 const NAME_BYTES_MAX: usize = 200;
 
 pub(super) fn mistake(message: impl Into<String>) -> Mistake {
     Mistake { place: None, message: message.into() }
 }
 
-/// Compiles the files, and gives them with the messages at the top of the main one.
+/// Compiles the files, and also returns the main file's top-level messages.
 pub(super) fn compile(
     schema: &ProtobufSchema,
 ) -> Result<(DescriptorPool, Vec<MessageDescriptor>), Mistake> {
@@ -47,7 +47,7 @@ pub(super) fn compile(
             files.compiled = descriptor_set(&schema.descriptor_set)?;
             files.compiled.iter().map(|file| file.name().to_owned()).collect()
         }
-        _ => return Err(mistake("give either the text of a .proto file or a descriptor set")),
+        _ => return Err(mistake("specify either the text of a .proto file or a descriptor set")),
     };
     let texts = files.texts.clone();
     let mut compiler = Compiler::with_file_resolver(files);
@@ -63,7 +63,7 @@ fn descriptor_set(base64: &str) -> Result<Vec<FileDescriptorProto>, Mistake> {
     let bytes = base64::engine::general_purpose::STANDARD.decode(base64);
     let bytes = bytes.map_err(|_| mistake("the descriptor set is not Base64"))?;
     let set = FileDescriptorSet::decode(&*bytes).ok().filter(|set| !set.file.is_empty());
-    let advice = "this is no descriptor set; write one with `protoc --include_imports --descriptor_set_out=FILE`";
+    let advice = "not a valid descriptor set; generate one with `protoc --include_imports --descriptor_set_out=FILE`";
     let files = set.ok_or_else(|| mistake(advice))?.file.into_iter();
     Ok(files.map(|file| FileDescriptorProto { source_code_info: None, ..file }).collect())
 }
@@ -76,7 +76,7 @@ struct Files {
     declarations: Cell<usize>,
 }
 
-/// The keys of a ConfigMap have no `/`, so an import is also found by its last part.
+/// ConfigMap keys cannot contain `/`, so an import also resolves by its base name.
 fn text_of<'a>(texts: &'a BTreeMap<String, String>, name: &str) -> Option<&'a String> {
     texts.get(name).or_else(|| texts.get(name.rsplit('/').next()?))
 }
@@ -85,7 +85,7 @@ impl FileResolver for Files {
     fn open_file(&self, name: &str) -> Result<File, Error> {
         self.opened.update(|count| count + 1);
         if self.opened.get() > FILES_MAX {
-            return Err(Error::new(format!("there are more than {FILES_MAX} files; join some")));
+            return Err(Error::new(format!("there are more than {FILES_MAX} files; merge some")));
         }
         // Newer copies of Google's files have options that the compiler doesn't know.
         if let Ok(well_known) = GoogleFileResolver::new().open_file(name) {
@@ -107,12 +107,12 @@ impl FileResolver for Files {
 }
 
 impl Files {
-    /// Refuses a declaration that would take the compiler too much time or stack.
+    /// Rejects a declaration that would take the compiler too much time or stack.
     fn bound(&self, declaration: &DynamicMessage) -> Result<(), String> {
         self.declarations.update(|count| count + 1);
         if self.declarations.get() > DECLARATIONS_MAX {
             return Err(format!(
-                "there are more than {DECLARATIONS_MAX} declarations; leave out what the message doesn't use"
+                "there are more than {DECLARATIONS_MAX} declarations; remove the unused ones"
             ));
         }
         for (field, value) in declaration.fields() {
@@ -145,7 +145,7 @@ fn explain(error: &Error, texts: &BTreeMap<String, String>) -> Mistake {
     } else if let Some(help) = error.help() {
         message = format!("{message}; {help}");
     }
-    // Of two declarations that clash, the later one is the mistake.
+    // When two declarations conflict, report the later one.
     let offset = error.labels().into_iter().flatten().map(|label| label.offset()).max();
     let place = error.file().and_then(|name| {
         let source = text_of(texts, name)?;
@@ -156,7 +156,7 @@ fn explain(error: &Error, texts: &BTreeMap<String, String>) -> Mistake {
     let found = Mistake { place, message };
     match error.file() {
         None | Some(SOURCE) => found,
-        // A place would be taken for one in `source`.
+        // A position would be misread as referring to `source`.
         Some(name) => mistake(format!("in {name}: {found}")),
     }
 }

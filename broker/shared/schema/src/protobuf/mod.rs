@@ -1,7 +1,7 @@
-//! Protocol Buffers 2 and 3.
+//! The Protocol Buffers format, proto2 and proto3.
 //!
-//! `protox` compiles, and `prost-reflect` decodes and encodes. They accept much that is no valid
-//! message, and know no meter. So [`walk`] sees every payload first.
+//! `protox` compiles, and `prost-reflect` decodes and encodes. They are unmetered and accept many
+//! invalid messages, so [`walk`] validates every payload first.
 
 mod compatibility;
 mod decode;
@@ -23,13 +23,13 @@ use crate::format::{Format, Misfit, Mistake, Reads};
 use table::Table;
 use walk::Load;
 
-/// How many messages a mistake offers.
+/// Maximum message types suggested in an error.
 const CHOICES_MAX: usize = 10;
 
 #[derive(Clone, Debug)]
 struct Protobuf {
     table: Arc<Table>,
-    /// The position of the payload's message.
+    /// The index of the payload's message type.
     root: usize,
     allows_unknown: bool,
 }
@@ -82,7 +82,7 @@ impl Format for Protobuf {
         meter.step(steps)?;
         meter.hold(bytes)?;
         let value = DynamicMessage::decode(self.message().clone(), payload)
-            .map_err(|_| fault("is no valid message"))
+            .map_err(|_| fault("is not a valid message"))
             .and_then(|message| Ok(decode::message(&message, meter)?));
         meter.release(bytes);
         value

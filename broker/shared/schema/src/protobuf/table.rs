@@ -1,5 +1,5 @@
-//! The descriptors of all messages, as plain arrays. A look-up in the library's
-//! descriptors changes a count of references that all workers share.
+//! Protobuf descriptors flattened into arrays. Lookups in the library's descriptors would contend
+//! on a reference count shared by all workers.
 
 use std::collections::HashMap;
 
@@ -20,10 +20,10 @@ pub(super) struct Table {
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) descriptor: MessageDescriptor,
-    /// With the extensions, sorted by number.
+    /// Includes extensions. Sorted by number.
     pub(super) fields: Vec<Field>,
     pub(super) required: usize,
-    /// The extensions and the members of a oneof that the library goes through for one field.
+    /// How many extensions and oneof members the library scans per field.
     pub(super) searched: usize,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Field {
     pub(super) required: Option<usize>,
 }
 
-/// What there is to check of a type.
+/// A field type, reduced to the distinctions that validation needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shape {
     Bool,
@@ -94,14 +94,14 @@ impl Table {
         Ok(table)
     }
 
-    /// The messages with this name. It may lack the package, or all but its last part.
+    /// Finds messages by full name, name without the package, or last name component.
     pub(super) fn find(&self, name: &str) -> &[usize] {
         self.names.get(name.trim_start_matches('.')).map_or(&[], Vec::as_slice)
     }
 
     fn message(&mut self, message: &MessageDescriptor) -> Result<Message, Mistake> {
         if message.is_map_entry() && !is_sound_entry(message) {
-            return Err(mistake(format!("{} is no valid entry of a map", message.full_name())));
+            return Err(mistake(format!("{} is not a valid map entry", message.full_name())));
         }
         let own = message.fields().map(|field| {
             (

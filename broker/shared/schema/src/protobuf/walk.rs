@@ -1,4 +1,4 @@
-//! Checks the bytes of a message without building it.
+//! Validates a Protobuf payload without decoding it.
 
 use broker_sql::Meter;
 use broker_sql::wire::Input;
@@ -16,12 +16,12 @@ const GROUP_START: u8 = 3;
 const GROUP_END: u8 = 4;
 const FIXED_32: u8 = 5;
 
-/// The library's memory for a value, in an array that doubles.
+/// The library's memory per value, allowing for vector doubling.
 pub(super) const VALUE_BYTES: usize = 3 * size_of::<prost_reflect::Value>();
-/// Its least memory for a message: one node of a B-tree.
+/// The library's minimum memory per message: one B-tree node.
 pub(super) const MESSAGE_BYTES: usize = 1024;
 
-/// What the library takes to decode a payload.
+/// The library's cost of decoding a payload.
 pub(super) struct Load {
     pub(super) steps: usize,
     pub(super) bytes: usize,
@@ -51,7 +51,7 @@ fn key(input: &mut Input, group: Option<u32>) -> Result<Option<(u32, u8)>, Misfi
     let key = input.varint()?;
     match (u32::try_from(key).map_or(0, |key| key >> 3), key as u8 & 7) {
         (number, GROUP_END) if group == Some(number) => Ok(None),
-        (0, _) | (_, GROUP_END | 6 | 7) => Err(fault("has bytes that are no field")),
+        (0, _) | (_, GROUP_END | 6 | 7) => Err(fault("has an invalid field tag")),
         key => Ok(Some(key)),
     }
 }
@@ -107,7 +107,7 @@ impl Walk<'_> {
         Err(in_field(field.map_or("", |field| &field.name), fault("is required")))
     }
 
-    /// Adds a field to the way to a fault. The bytes `before` its value tell its position.
+    /// Adds a field to an error's path. Its index is derived from the bytes `before` its value.
     #[cold]
     fn locate(&mut self, field: &Field, wire: u8, mut before: Input, mut misfit: Misfit) -> Misfit {
         if field.is_repeated && wire == wire_type(field.shape) {
@@ -138,7 +138,7 @@ impl Walk<'_> {
             if wire == DELIMITED && field.is_repeated && expected != GROUP_START {
                 return self.packed(field.shape, Input(input.delimited()?));
             }
-            return Err(fault(format!("has the wire type {wire}, and must have {expected}")));
+            return Err(fault(format!("has the wire type {wire}, but must have {expected}")));
         }
         match field.shape {
             Shape::Text => utf8(input.delimited()?, self.meter).map(drop),
@@ -161,7 +161,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Decoders cut a number to the bits of its type, and so give another one than was sent.
+    /// Checks a number's range, since decoders silently truncate it to the type's width.
     #[inline]
     fn number(&self, shape: Shape, input: &mut Input) -> Result<(), Misfit> {
         let number = match shape {
@@ -182,7 +182,7 @@ impl Walk<'_> {
             Shape::ClosedEnum(of)
                 if self.table.enums[of].binary_search(&(number as i32)).is_err() =>
             {
-                Err(fault("is no value of its enum"))
+                Err(fault("is not a value of its enum"))
             }
             _ => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! The rules for a metric, and for the data sets, templates and properties in it.
+//! Validates Sparkplug metrics, including their data sets, templates and properties.
 //!
 //! Spec: Sparkplug 3.0 section 6.4.
 
@@ -9,22 +9,22 @@ use crate::format::Misfit;
 
 /// The number of a metric's last field, which holds a value of a private type.
 const EXTENSION_VALUE: u64 = 19;
-/// A reason names the innermost levels of a field, in about so many bytes.
+/// Approximate length limit of a field path in an error. The innermost levels are kept.
 const FIELD_BYTES_MAX: usize = 120;
 
 type Checked<T = ()> = Result<T, Misfit>;
 
-/// The way through one payload.
+/// The context for validating one payload.
 #[derive(Clone, Copy)]
 pub(super) struct Walk<'a> {
     /// `None` if the payload has no topic.
     pub(super) verb: Option<Verb>,
-    /// Whether the topic is an edge node's own.
+    /// Whether the topic belongs to an edge node rather than a device.
     pub(super) is_node: bool,
     pub(super) meter: &'a Meter,
 }
 
-/// What a metric is known by.
+/// A metric's name and alias.
 #[derive(Default)]
 pub(super) struct Label<'a> {
     /// It may be empty.
@@ -36,7 +36,7 @@ pub(super) struct Label<'a> {
 fn holders(datatype: u64) -> &'static [&'static str] {
     match datatype {
         1..=3 | 5 | 6 => &["int_value"],
-        // UInt32 is in the first by the specification, and in the second with older encoders.
+        // The specification puts UInt32 in `int_value`; older encoders use `long_value`.
         7 => &["int_value", "long_value"],
         4 | 8 | 13 => &["long_value"],
         9 => &["float_value"],
@@ -52,7 +52,7 @@ fn holders(datatype: u64) -> &'static [&'static str] {
     }
 }
 
-/// Puts the name of a nested message before the field of its misfit.
+/// Prepends a nested message's name to an error's path.
 pub(super) fn inside<T>(name: &str, index: Option<usize>, checked: Checked<T>) -> Checked<T> {
     checked.map_err(|Misfit { field, fault }| {
         let outer = index.map_or_else(|| name.to_owned(), |index| format!("{name}[{index}]"));
@@ -98,9 +98,9 @@ impl Walk<'_> {
             return need(self.verb != Some(Verb::Birth), type_field, "is missing");
         };
         match (holders(datatype), value) {
-            ([], _) => Err(Misfit::new(type_field, "is no data type of Sparkplug B")),
+            ([], _) => Err(Misfit::new(type_field, "is not a Sparkplug B data type")),
             (holders, Some(value)) if !holders.contains(&value) => {
-                let fault = format!("is set, but its {type_field} asks for {}", holders[0]);
+                let fault = format!("is set, but its {type_field} requires {}", holders[0]);
                 Err(Misfit::new(value, fault))
             }
             _ => Ok(()),
@@ -138,7 +138,7 @@ impl Walk<'_> {
         Ok(label)
     }
 
-    /// The message in the field `name`.
+    /// Validates the nested message in the field `name`.
     fn nested(self, name: &str, mut fields: Fields) -> Checked {
         match name {
             "properties" | "propertyset_value" | "propertyset" => self.properties(fields),
@@ -167,10 +167,10 @@ impl Walk<'_> {
                 _ => {}
             }
         }
-        need(keys == values, "", "has not as many values as keys")
+        need(keys == values, "", "must have as many values as keys")
     }
 
-    /// The value of a property, or a template's parameter, which needs a name.
+    /// Validates a property value, or a template parameter, which requires a name.
     fn value(self, mut fields: Fields, mut lacks_name: bool) -> Checked {
         let (mut datatype, mut value) = (None, None);
         while let Some((name, item)) = self.next(&mut fields)? {
@@ -202,7 +202,7 @@ impl Walk<'_> {
             }
         }
         need(declared == Some(columns as u64), "num_of_columns", "is not the number of columns")?;
-        need(types == columns, "", "has not as many types as columns")?;
+        need(types == columns, "", "must have as many types as columns")?;
         // The rows may come before the columns.
         let (mut body, mut rows) = (fields, 0);
         while let Some(field) = self.next(&mut body)? {
@@ -222,7 +222,7 @@ impl Walk<'_> {
                 count += 1;
             }
         }
-        need(count == columns, "", "has not one element for each column")
+        need(count == columns, "", "must have one element for each column")
     }
 
     fn template(self, fields: Fields) -> Checked {

@@ -1,7 +1,7 @@
-//! Sparkplug B 3.0 as a format: the rules for topics and payloads that need no state.
+//! The Sparkplug B 3.0 format: stateless validation of topics and payloads.
 //!
-//! It asks for what a host needs to read a message, and lets surplus fields pass. A refused NDEATH
-//! would leave a dead edge node online.
+//! It requires only the fields that a host application needs, and allows extra ones. Rejecting an
+//! NDEATH would leave a dead edge node shown as online.
 
 mod metric;
 #[cfg(test)]
@@ -62,7 +62,7 @@ impl Format for Sparkplug {
     }
 
     fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit> {
-        let unfit = |error| Misfit::new("", format!("can't be written: {error}"));
+        let unfit = |error| Misfit::new("", format!("cannot be encoded: {error}"));
         let payload = sparkplug::encode(value, meter).map_err(unfit)?;
         self.check("", &payload, meter).map(|()| payload)
     }
@@ -80,7 +80,7 @@ impl Format for Sparkplug {
     }
 }
 
-/// The STATE of a host application.
+/// Validates and decodes a host application's STATE.
 fn state(payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
     if payload.len() > STATE_BYTES_MAX {
         return Err(Misfit::new("", format!("of a STATE is longer than {STATE_BYTES_MAX} bytes")));
@@ -98,7 +98,7 @@ fn state(payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
     }
 }
 
-/// A message of an edge node or a device, or a command for one.
+/// Validates a message from, or a command for, an edge node or device.
 fn edge(payload: &[u8], walk: Walk) -> Result<(), Misfit> {
     let (mut fields, mut aliases) = (Fields::of(payload), Vec::new());
     let (mut has_timestamp, mut sequence, mut has_bd_seq, mut count) = (false, None, false, 0);
@@ -136,7 +136,7 @@ fn edge(payload: &[u8], walk: Walk) -> Result<(), Misfit> {
     match aliases.array_windows().find(|[(one, _), (other, _)]| one == other) {
         Some([(_, first), (_, second)]) => Err(Misfit::new(
             format!("metrics[{second}].alias"),
-            format!("is also that of metrics[{first}]"),
+            format!("duplicates that of metrics[{first}]"),
         )),
         None => Ok(()),
     }

@@ -49,9 +49,9 @@ fn a_topic_follows_the_grammar_of_sparkplug() {
         spAv1.0/plant/NDATA/edge => the topic doesn't start with spBv1.0/
         spBv1.0//NDATA/edge => the topic has an empty level
         spBv1.0/plant/DDATA/edge/ => the topic has an empty level
-        spBv1.0/plant/ndata/edge => the topic has no message type of Sparkplug B as its third level
-        spBv1.0/plant/DDATA/edge => the topic names no device, which its message type needs
-        spBv1.0/plant/NDATA/edge/pump => the topic names a device, though its message type is an edge node's
+        spBv1.0/plant/ndata/edge => the topic has no Sparkplug B message type as its third level
+        spBv1.0/plant/DDATA/edge => the topic has no device ID, which its message type requires
+        spBv1.0/plant/NDATA/edge/pump => the topic has a device ID, but its message type is for an edge node
         spBv1.0/plant/DDATA/edge/pump/7 => the topic is not spBv1.0/GROUP/TYPE/NODE[/DEVICE] or spBv1.0/STATE/HOST
         spBv1.0/STATE => the topic is not spBv1.0/GROUP/TYPE/NODE[/DEVICE] or spBv1.0/STATE/HOST
     ";
@@ -89,10 +89,10 @@ fn a_sparkplug_birth_declares_each_metric_in_full() {
         {"name":"t","datatype":7,"long_value":1} => fits
         {"alias":1,"datatype":9,"float_value":1.5} => metrics[0].name is missing
         {"name":"t","float_value":1.5} => metrics[0].datatype is missing
-        {"name":"t","datatype":35,"int_value":1} => metrics[0].datatype is no data type of Sparkplug B
-        {"name":"t","datatype":9,"int_value":1} => metrics[0].int_value is set, but its datatype asks for float_value
+        {"name":"t","datatype":35,"int_value":1} => metrics[0].datatype is not a Sparkplug B data type
+        {"name":"t","datatype":9,"int_value":1} => metrics[0].int_value is set, but its datatype requires float_value
         {"name":"t","datatype":9,"is_null":false} => metrics[0] has no value, and is_null is not set
-        {"name":"a","alias":7,"datatype":3,"int_value":1},{"name":"b","alias":7,"datatype":3,"int_value":1} => metrics[1].alias is also that of metrics[0]
+        {"name":"a","alias":7,"datatype":3,"int_value":1},{"name":"b","alias":7,"datatype":3,"int_value":1} => metrics[1].alias duplicates that of metrics[0]
         {"name":"t","datatype":19,"template_value":{"is_definition":false}} => metrics[0].template_value.template_ref is missing
         {"name":"t","datatype":19,"template_value":{"is_definition":true}} => metrics[0].template_value is a definition, which only an NBIRTH may have
         {"name":"t","datatype":19,"template_value":{"template_ref":"T","metrics":[{"name":"m","datatype":3}]}} => metrics[0].template_value.metrics[0] has no value, and is_null is not set
@@ -109,12 +109,12 @@ fn sparkplug_data_may_use_aliases_and_its_tables_are_whole() {
     let cases = r#"
         {"alias":1,"float_value":1.5},{"alias":1,"float_value":2.5} => fits
         {"float_value":1.5} => metrics[0] has neither a name nor an alias
-        {"alias":1,"int_value":1,"properties":{"keys":["unit"]}} => metrics[0].properties has not as many values as keys
+        {"alias":1,"int_value":1,"properties":{"keys":["unit"]}} => metrics[0].properties must have as many values as keys
         {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"],"types":[3],"rows":[{"elements":[{"int_value":1}]}]}} => fits
         {"alias":1,"dataset_value":{"num_of_columns":2,"columns":["a"],"types":[3]}} => metrics[0].dataset_value.num_of_columns is not the number of columns
-        {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"]}} => metrics[0].dataset_value has not as many types as columns
-        {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"],"types":[99]}} => metrics[0].dataset_value.types[0] is no data type of Sparkplug B
-        {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"],"types":[3],"rows":[{}]}} => metrics[0].dataset_value.rows[0] has not one element for each column
+        {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"]}} => metrics[0].dataset_value must have as many types as columns
+        {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"],"types":[99]}} => metrics[0].dataset_value.types[0] is not a Sparkplug B data type
+        {"alias":1,"dataset_value":{"num_of_columns":1,"columns":["a"],"types":[3],"rows":[{}]}} => metrics[0].dataset_value.rows[0] must have one element for each column
     "#;
     table(cases, |metrics| verdict(NDATA, &with_metrics(1, metrics)));
 }

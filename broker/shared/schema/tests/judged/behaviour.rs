@@ -1,4 +1,4 @@
-//! The checks of a connection.
+//! Tests of per-connection behaviour checks.
 
 use broker_admin_api::SchemaOutcome;
 use broker_schema::Habits;

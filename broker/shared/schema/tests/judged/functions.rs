@@ -1,4 +1,4 @@
-//! The SQL's functions on real schemas, and payloads for people.
+//! Tests of SQL functions with real schemas, and of decoding payloads for display.
 
 use broker_admin_api::Decoded;
 use broker_sql::Query;

@@ -1,4 +1,4 @@
-//! The verdict on a message, through the crate's public interface.
+//! Tests of message validation through the crate's public interface.
 #![cfg(test)]
 
 mod behaviour;

@@ -1,4 +1,4 @@
-//! What becomes of a message that fails.
+//! Tests of failure actions for invalid messages.
 
 use broker_admin_api::SchemaOutcome;
 use broker_schema::{Glance, Passed};

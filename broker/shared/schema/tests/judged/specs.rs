@@ -1,4 +1,4 @@
-//! Specs that are refused.
+//! Tests of invalid schema specs.
 
 use super::*;
 
@@ -6,17 +6,17 @@ use super::*;
 fn a_mistake_is_refused_with_its_key() {
     let version = |keys: &str| format!("versions = [{{ {keys} }}]");
     let cases = [
-        (String::new(), "versions: give a version, a transformation or a behaviour"),
-        (version("sparkplug_b = {}"), "versions[0].version: give it a number"),
-        (version("version = 1"), "versions[0].version: give it exactly one format"),
+        (String::new(), "versions: specify a version, a transformation or a behaviour"),
+        (version("sparkplug_b = {}"), "versions[0].version: must be at least 1"),
+        (version("version = 1"), "versions[0].version: specify exactly one format"),
         (version("version = 1, sparkplug_b = {}, avro.source = 'a'"), "exactly one format"),
-        (version("version = 1, avro = {}"), "versions[0].avro: give the definition"),
+        (version("version = 1, avro = {}"), "versions[0].avro: specify the definition"),
         (version("version = 1, protobuf = { source = 'a', descriptor_set = 'b' }"), "once"),
-        (version("version = 1, avro.file = 'a'"), "only broker.toml can name a file"),
+        (version("version = 1, avro.file = 'a'"), "only broker.toml can refer to a file"),
         (version("version = 1, retired = true, sparkplug_b = {}"), "not retired"),
         (
             version("version = 1, sparkplug_b = {} }, { version = 1, sparkplug_b = {}"),
-            "versions[1].version: give each",
+            "versions[1].version: must be unique",
         ),
         (
             version(r#"version = 1, protobuf.source = "message M {\n  ?""#),
@@ -27,12 +27,12 @@ fn a_mistake_is_refused_with_its_key() {
         ("behaviour = { messages_min = 2, messages_max = 1 }".to_owned(), "behaviour.messages_min"),
     ];
     let diversions = [
-        (action("divert"), "on_failure.topic: give the topic"),
+        (action("divert"), "on_failure.topic: specify the topic"),
         ("on_failure.topic = 'a'".to_owned(), "on_failure.topic: remove it"),
         (divert("$SYS/bad"), "doesn't start with $"),
         (divert("bad/$clientId"), "write ${clientid}, with braces"),
         (divert("bad/+"), "without + and #"),
-        (divert("${topic}"), "give another topic"),
+        (divert("${topic}"), "specify a different topic"),
         (divert("bad/${payload}"), "replace ${payload}"),
         (divert("bad/${topic"), "on_failure.topic: line 1, column 5"),
     ];

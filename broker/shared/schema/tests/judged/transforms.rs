@@ -1,4 +1,4 @@
-//! Transformations.
+//! Tests of message transformations.
 
 use broker_sql::Properties;
 
@@ -54,7 +54,7 @@ fn an_error_or_a_value_that_no_packet_can_carry_is_a_failure_of_the_schema() {
         ("'+' AS mqtt.response_topic", "mqtt.response_topic must be"),
         ("hexstr2bin('00') AS mqtt.content_type", "mqtt.content_type must be"),
         ("hexstr2bin('ff') AS mqtt.user_properties.a", "printable"),
-        ("'x' AS mqtt.user_properties.'schema-failure'", "without schema-failure"),
+        ("'x' AS mqtt.user_properties.'schema-failure'", "reserved names schema-failure"),
         ("pad('', 70000) AS mqtt.correlation_data", "65535"),
     ];
     for (column, words) in cases {

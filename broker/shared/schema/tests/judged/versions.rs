@@ -1,4 +1,4 @@
-//! Versions, and their compatibility.
+//! Tests of schema versions and their compatibility.
 
 use super::*;
 
@@ -96,7 +96,7 @@ fn a_misspelt_keyword_of_an_active_version_is_a_warning_at_every_level() {
     for level in ["compatibility = 'none'", "compatibility = 'full'"] {
         let warnings = schema("s", "in", &[level, versions]).compatibility(None).unwrap();
         let [warning] = warnings.try_into().unwrap();
-        assert!(warning.starts_with("version 2: maximun is no keyword"), "{warning}");
+        assert!(warning.starts_with("version 2: maximun is not a keyword"), "{warning}");
     }
 }
 

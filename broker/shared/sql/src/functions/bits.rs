@@ -1,4 +1,4 @@
-//! Functions of the bits of integers and of binary data.
+//! SQL bit functions for integers and binary data.
 
 use super::{Call, Function, function, size};
 use crate::error::{Result, fail};
@@ -46,7 +46,7 @@ fn subbits(call: &Call) -> Result<Value> {
         return Ok(Vec::from_iter(groups.map(|(group, width)| group << (8 - width))).into());
     }
     if length > 128 {
-        return fail("a number has at most 128 bits");
+        return fail("a number must have at most 128 bits");
     }
     let append = |bits: u128, (group, width): (u8, usize)| (bits << width) | u128::from(group);
     let bits =
@@ -55,7 +55,7 @@ fn subbits(call: &Call) -> Result<Value> {
         (true, 16) => Value::float(half(bits as u16)),
         (true, 32) => Value::float(f32::from_bits(bits as u32).into()),
         (true, 64) => Value::float(f64::from_bits(bits as u64)),
-        (true, _) => fail("a float has 16, 32 or 64 bits"),
+        (true, _) => fail("a float must have 16, 32 or 64 bits"),
         _ if length > 0 && call.is(4, "signed") => {
             Ok(Value::integer((bits << (128 - length)).cast_signed() >> (128 - length)))
         }

@@ -1,4 +1,4 @@
-//! Functions of maps and arrays. They also take a string that holds one as JSON.
+//! SQL map and array functions. They also accept a map or array as a JSON string.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ fn by_key(call: &Call, element: impl Fn(Pair) -> Result<Value>) -> Result<Value>
     call.meter.array(members.into_iter().map(pair).map(element))
 }
 
-/// Fields and values as strings. As in EMQX, what is no string, number or boolean is left out.
+/// Fields and values as strings. As in EMQX, only strings, numbers and booleans are included.
 fn hset_arguments(call: &Call) -> Result<Value> {
     let mut words = Vec::new();
     let Value::Map(map) = call.opened(0)? else { return call.meter.wrap(words) };
@@ -96,7 +96,7 @@ fn steps(keys: impl Iterator<Item = Result<Arc<str>>>) -> Result<Vec<Step>> {
     }
 }
 
-/// No comparison reads more than the element has.
+/// The element's size bounds the cost of each comparison.
 fn contains(call: &Call) -> Result<Value> {
     let items = call.array(1)?;
     call.meter

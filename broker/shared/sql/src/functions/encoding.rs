@@ -1,4 +1,4 @@
-//! Functions that hash, encode and compress.
+//! SQL hashing, encoding and compression functions.
 
 use std::io::{Read, Write};
 
@@ -17,7 +17,7 @@ use crate::{Value, json};
 
 const BASE64: Options = &[(1, &["urlsafe", "no_padding"]), (2, &["urlsafe", "no_padding"])];
 const LEVEL: Compression = Compression::new(6);
-/// The system that zlib names in the header of gzip.
+/// The OS byte that zlib writes in a gzip header.
 const UNIX: u8 = 3;
 const HASHES: &[&str] = &[
     "md5",
@@ -36,11 +36,11 @@ const HASHES: &[&str] = &[
     "blake2b",
     "blake2s",
 ];
-/// The search for repetitions is slow in some data.
+/// Match finding is slow on some inputs.
 const DEFLATE: Cost = Cost { bytes: 0, steps: 32 };
-/// Each block of a few bytes may bring new tables.
+/// Even a block of a few bytes can define new Huffman tables.
 const INFLATE: Cost = Cost { bytes: 0, steps: 16 };
-/// The state of an encoder of DEFLATE. That of a decoder is smaller.
+/// The size of a DEFLATE encoder's state. A decoder's is smaller.
 const STATE_BYTES: usize = 512 << 10;
 
 pub(super) const TABLE: &[Function] = &[
@@ -67,7 +67,7 @@ pub(super) const TABLE: &[Function] = &[
         let digits = call.text(0)?.strip_prefix(call.text_or(1, "")?);
         digits
             .and_then(|digits| from_hex(&["0".repeat(digits.len() % 2).as_str(), digits].concat()))
-            .map_or_else(|| fail("the string is not hexadecimal digits"), Ok)
+            .map_or_else(|| fail("the string is not hexadecimal"), Ok)
     }),
     function("gzip", 1..=1, |call| {
         drain(call, STATE_BYTES, || {
@@ -107,7 +107,7 @@ pub(crate) fn from_hex(text: &str) -> Option<Value> {
     HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok().map(Value::from)
 }
 
-/// The digest by one of [`HASHES`].
+/// Computes a digest with one of [`HASHES`].
 fn hash(algorithm: &str, data: &[u8]) -> Value {
     Value::from(match algorithm {
         "md5" => HEXLOWER.encode(&md5::Md5::digest(data)),
@@ -157,7 +157,7 @@ fn base64_decode(call: &Call) -> Result<Value> {
     base64(call).decode(text).map(Value::from).or_else(|_| fail("the string is not base64"))
 }
 
-/// All that a reader gives, whose own memory is `state_bytes`.
+/// Reads a reader to the end. `state_bytes` is the reader's own memory use.
 fn drain<R: Read>(call: &Call, state_bytes: usize, open: impl Fn() -> Result<R>) -> Result<Value> {
     call.meter.hold(state_bytes)?;
     call.meter.step(state_bytes / 64)?;
@@ -179,14 +179,14 @@ fn drain<R: Read>(call: &Call, state_bytes: usize, open: impl Fn() -> Result<R>)
     drained
 }
 
-/// The buffers of LZ4 for blocks of this size.
+/// LZ4's buffer memory for this block size.
 const fn lz4_bytes(block_bytes: usize) -> usize {
     3 * block_bytes + (128 << 10)
 }
 
 fn lz4_uncompress(call: &Call) -> Result<Value> {
     let frame = call.bytes(0)?;
-    // The header names the size of the blocks. The old format has none, and blocks of 8 MiB.
+    // The header specifies the block size. The legacy format always uses 8 MiB.
     let block_bytes = match frame {
         [0x04, 0x22, 0x4d, 0x18, _, block, ..] => 256 << (2 * (block >> 4 & 7)),
         [0x02, 0x21, 0x4c, 0x18, ..] => 8 << 20,

@@ -1,4 +1,4 @@
-//! The fields of a message as functions. No alias hides them.
+//! SQL functions that return message fields. Aliases cannot shadow them.
 
 use super::collections::dotted;
 use super::{Call, Function, own};
@@ -32,7 +32,7 @@ fn topic(call: &Call) -> Result<Value> {
         Value::Text(topic) if call.has(0) => {
             call.meter.step(topic.len())?;
             let level = topic.split('/').nth(call.before(0)?);
-            level.map_or_else(|| fail("the topic has fewer levels"), |level| Ok(level.into()))
+            level.map_or_else(|| fail("the topic has too few levels"), |level| Ok(level.into()))
         }
         whole => Ok(whole),
     }

@@ -1,4 +1,4 @@
-//! Functions of numbers, and random values.
+//! SQL maths and random value functions.
 
 use super::{Call, Function, function, own};
 use crate::error::Result;
@@ -26,7 +26,7 @@ pub(super) const TABLE: &[Function] = &[
     function("sinh", 1..=1, |call| Value::float(call.float(0)?.sinh())),
     function("cosh", 1..=1, |call| Value::float(call.float(0)?.cosh())),
     function("tanh", 1..=1, |call| Value::float(call.float(0)?.tanh())),
-    // The standard library has own formulas for these three, whose last digit often differs from C's.
+    // For these three, the standard library's last digit often differs from C's.
     function("asinh", 1..=1, |call| Value::float(libm::asinh(call.float(0)?))),
     function("acosh", 1..=1, |call| Value::float(libm::acosh(call.float(0)?))),
     function("atanh", 1..=1, |call| Value::float(libm::atanh(call.float(0)?))),
@@ -51,7 +51,7 @@ fn uuid(call: &Call, hyphen: &str) -> Value {
     uuid_text(call.input.draw(), 4, hyphen).into()
 }
 
-/// The bits, with a version and the variant of RFC 9562.
+/// Formats `bits` as a UUID with this version and the RFC 9562 variant.
 pub(crate) fn uuid_text(bits: u128, version: u128, hyphen: &str) -> String {
     let bits = (bits & !((0xf << 76) | (0b11 << 62))) | (version << 76) | (0b10 << 62);
     let hex = format!("{bits:032x}");

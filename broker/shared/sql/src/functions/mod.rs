@@ -1,4 +1,4 @@
-//! The table of built-in functions, and the checks of their arguments.
+//! The table of built-in SQL functions, and argument validation.
 
 mod bits;
 mod collections;
@@ -39,16 +39,16 @@ const TABLES: [&[Function]; 11] = [
     sparkplug::TABLE,
 ];
 
-/// The most arguments of a function that takes a list.
+/// Maximum arguments of a variadic function.
 const MANY: usize = 64;
-/// The steps of a call with short arguments. Dates and hashes take the most.
+/// Base cost of a call in steps, sized for the slowest: date and hash functions.
 const CALL_STEPS: usize = 64;
 
-/// How the names of EMQX's other functions start, and why they are absent.
+/// Name prefixes of unsupported EMQX functions, with the reason.
 const ABSENT: [(&str, &str); 6] = [
     ("kv_store_", "rules keep no state"),
     ("proc_dict_", "rules keep no state"),
-    ("term_", "Erlang's binary format is unknown here; use json_encode() and json_decode()"),
+    ("term_", "Erlang's binary format is not available; use json_encode() and json_decode()"),
     ("contains_topic", "an event has one filter; compare `topic` with `=` or `=~`"),
     ("getenv", "rules can't read the broker's environment"),
     (
@@ -58,9 +58,9 @@ const ABSENT: [(&str, &str); 6] = [
 ];
 
 type Run = fn(&Call) -> Result<Value>;
-/// Compiles an argument. It gets `None` for one that is not a constant.
+/// Precompiles an argument. Receives `None` if it is not a constant.
 type Compile = fn(Option<&Value>) -> Result<Prepared>;
-/// The positions of options, and the words that each can be.
+/// The positions of option arguments, and their allowed values.
 type Options = &'static [(usize, &'static [&'static str])];
 
 #[derive(Debug)]
@@ -73,7 +73,7 @@ pub(crate) struct Function {
     run: Run,
 }
 
-/// What a function takes without asking the meter, for each byte of the strings that it is given.
+/// A function's cost per byte of string arguments, for work that it does not meter itself.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     /// Memory, which includes the result.
@@ -82,9 +82,9 @@ struct Cost {
 }
 
 impl Cost {
-    /// It makes one pass, and a result of about that length.
+    /// One pass, with a result about as long as the input.
     const COPY: Self = Self { bytes: 3, steps: 1 };
-    /// It converts each character, and the result may be several times as long.
+    /// Per-character conversion, with a result up to several times as long.
     const CONVERT: Self = Self { bytes: 9, steps: 6 };
 }
 
@@ -100,7 +100,7 @@ const fn function(name: &'static str, arguments: RangeInclusive<usize>, run: Run
     Function { name, arguments, options: &[], compile: None, cost: Cost::COPY, run }
 }
 
-/// A function that pays the meter itself.
+/// Declares a function that charges the meter itself.
 const fn own(name: &'static str, arguments: RangeInclusive<usize>, run: Run) -> Function {
     function(name, arguments, run).costs(Cost { bytes: 0, steps: 0 })
 }
@@ -142,7 +142,7 @@ impl Function {
         schemas::TABLE.iter().any(|function| function.name == self.name)
     }
 
-    /// Whether it asks the broker's schemas for Sparkplug births.
+    /// Whether the function looks up Sparkplug births.
     pub(crate) fn reads_births(&self) -> bool {
         matches!(self.name, "spb_decode" | "sparkplug_decode")
     }
@@ -194,7 +194,7 @@ impl Function {
             meter.afford(bytes * self.cost.bytes)?;
             meter.step(CALL_STEPS + bytes * self.cost.steps)?;
             match (self.run)(&Call { arguments, prepared, input, meter })? {
-                // Arrays and maps are made through the meter, and a shared string is paid for.
+                // Arrays, maps and shared strings have already been charged.
                 result if result.is_new_text() => meter.made(result),
                 result => meter.read(result),
             }
@@ -204,7 +204,7 @@ impl Function {
     }
 }
 
-/// One call. Its methods take the position of an argument, from 0.
+/// A function call. Its methods take a 0-based argument index.
 struct Call<'a> {
     arguments: &'a [Value],
     prepared: &'a Prepared,
@@ -221,21 +221,21 @@ impl Call<'_> {
         self.arguments.get(index).unwrap_or(&Value::Undefined)
     }
 
-    /// The string that `write` makes.
+    /// Builds a string with `write`.
     fn written(&self, write: impl FnOnce(&mut Buffer) -> Result<()>) -> Result<Value> {
         let mut out = self.meter.buffer();
         write(&mut out)?;
         out.to_value()
     }
 
-    /// An array of values that exist already.
+    /// Builds an array from existing values.
     fn list<'v>(&self, items: impl Iterator<Item = &'v Value>) -> Result<Value> {
         self.meter.array(items.cloned().map(Ok))
     }
 
     fn wrong<T>(&self, index: usize, wanted: &str) -> Result<T> {
         fail(format!(
-            "argument {} must be {wanted}, and is {}",
+            "argument {} must be {wanted}, but is {}",
             index + 1,
             self.value(index).kind()
         ))
@@ -277,17 +277,17 @@ impl Call<'_> {
             .or_else(|_| fail(format!("argument {} is negative or too large", index + 1)))
     }
 
-    /// How many elements come before a position that counts from 1.
+    /// Converts a 1-based position argument to a 0-based index.
     fn before(&self, index: usize) -> Result<usize> {
-        self.count(index)?.checked_sub(1).map_or_else(|| fail("the first position is 1"), Ok)
+        self.count(index)?.checked_sub(1).map_or_else(|| fail("positions start at 1"), Ok)
     }
 
-    /// An argument, or what it says if it is a string of JSON.
+    /// An argument, parsed if it is a JSON string.
     fn opened(&self, index: usize) -> Result<Value> {
         self.input.walker().open(self.value(index))
     }
 
-    /// A string that has to be JSON.
+    /// Parses a string argument that must be JSON.
     fn json(&self, index: usize) -> Result<Value> {
         match self.input.reading.json_of(self.value(index)) {
             Some(json) => json.cloned(),

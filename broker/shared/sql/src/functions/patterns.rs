@@ -1,4 +1,4 @@
-//! Functions whose argument is a small program.
+//! SQL functions for regular expressions and jq programs.
 
 use super::{Call, Function, Prepared, own};
 use crate::Value;
@@ -17,7 +17,7 @@ pub(super) const TABLE: &[Function] = &[
         .compiles(1, prepare),
     own("regex_extract", 2..=2, |call| with_pattern(call, |pattern| extract(call, pattern)))
         .compiles(1, prepare),
-    // The third argument is EMQX's timeout. The meter takes its place.
+    // The third argument is EMQX's timeout. The meter replaces it.
     own("jq", 2..=3, jq).compiles(0, |code| match code.and_then(Value::as_str) {
         Some(code) => Ok(Prepared::Jq(Program::compile(code)?.into())),
         None => fail("write the jq program as one string in quotes"),
@@ -36,7 +36,7 @@ fn prepare(pattern: Option<&Value>) -> Result<Prepared> {
 }
 
 fn compile(pattern: &Value, meter: &Meter) -> Result<Pcre> {
-    let Some(text) = pattern.as_str() else { return fail("a regular expression is a string") };
+    let Some(text) = pattern.as_str() else { return fail("a regular expression must be a string") };
     Pcre::compile(text, meter)
 }
 
@@ -69,8 +69,8 @@ fn replace(call: &Call, pattern: &Pcre) -> Result<Value> {
     })
 }
 
-/// In a replacement, `&` is the match, and `\1`, `\g1` and `\g{1}` are a group. A backslash protects any
-/// other character, also a zero.
+/// Expands a replacement: `&` is the match, and `\1`, `\g1` and `\g{1}` are groups. A backslash
+/// escapes any other character, including zero.
 fn expand<'a>(mut rest: &'a [u8], found: &Found<'a>, out: &mut Buffer) -> Result<()> {
     out.meter.step(rest.len())?;
     loop {
@@ -88,7 +88,7 @@ fn expand<'a>(mut rest: &'a [u8], found: &Found<'a>, out: &mut Buffer) -> Result
     }
 }
 
-/// The group whose number starts `text`, and what follows that number and `close`.
+/// Parses a group number followed by `close`. Returns the group's text and the remainder.
 fn group<'a>(found: &Found<'a>, text: &'a [u8], close: &[u8]) -> Result<(&'a [u8], &'a [u8])> {
     let (digits, rest) =
         text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());

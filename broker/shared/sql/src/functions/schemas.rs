@@ -1,4 +1,4 @@
-//! Payloads of the formats that schemas describe.
+//! SQL functions that decode, encode and validate payloads by schema.
 
 use super::{Call, Function, own};
 use crate::error::{Result, fail};
@@ -18,7 +18,7 @@ fn encode(call: &Call) -> Result<Value> {
 }
 
 fn codecs<'a>(call: &Call<'a>) -> Result<&'a dyn Codecs> {
-    call.input.context.schemas.map_or_else(|| fail("no schemas are known here"), Ok)
+    call.input.context.schemas.map_or_else(|| fail("schemas are not available in this context"), Ok)
 }
 
 fn coding<'a>(call: &'a Call) -> Result<Coding<'a>> {

@@ -1,4 +1,4 @@
-//! Sparkplug B payloads.
+//! SQL functions that decode and encode Sparkplug B payloads.
 
 use super::{Call, Function, function};
 use crate::error::Result;

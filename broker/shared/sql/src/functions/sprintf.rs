@@ -1,4 +1,4 @@
-//! `sprintf`, whose format is Erlang's: `~`, `width.precision.filler`, and a letter.
+//! The SQL function `sprintf`, with Erlang's format: `~`, `width.precision.filler` and a letter.
 
 use super::types::DECIMALS_MAX;
 use crate::error::{Result, fail};
@@ -43,8 +43,8 @@ fn repeat(character: char, times: usize, out: &mut Buffer) -> Result<()> {
     (0..times).try_for_each(|_| out.push(character.encode_utf8(&mut [0; 4])))
 }
 
-/// A float as Erlang rounds it: to 21 digits, and then half up. `last` gets the exponent of the first
-/// digit, and gives that of the last one to keep. The result has the digits and the first exponent.
+/// Rounds as Erlang does: to 21 digits, then half up. `last` maps the first digit's exponent to
+/// that of the last digit to keep. Returns the digits and the first exponent.
 fn rounded(float: f64, last: impl Fn(i32) -> i32) -> (String, i32) {
     let text = format!("{:.20e}", float.abs()).replace('.', "");
     let (digits, first) = text.split_once('e').unwrap_or_default();
@@ -84,12 +84,12 @@ impl Control {
         Some(Self { aligns_left, width, precision, filler, letter: character(text)? })
     }
 
-    /// How often a character is written.
+    /// The repeat count of a character.
     fn times(&self) -> usize {
         self.precision.or(self.width).unwrap_or(1)
     }
 
-    /// Writes a text in its field. Stars replace a number that doesn't fit.
+    /// Pads text to the field width. Asterisks replace a number that does not fit.
     fn align(&self, text: &[u8], out: &mut Buffer) -> Result<()> {
         check_length(out.bytes.len() + text.len())?;
         let Some(width) = self.width.filter(|_| !matches!(self.letter, 'p' | 'i')) else {
@@ -127,7 +127,7 @@ impl Control {
         }
     }
 
-    /// The letters that write a number.
+    /// Handles the numeric format specifiers.
     fn short(&self, value: &Value, meter: &Meter) -> Result<String> {
         let decimals = self.precision.unwrap_or(6).min(DECIMALS_MAX);
         let float = || match number::approximate(value) {
@@ -159,7 +159,7 @@ impl Control {
 
     fn in_base(&self, value: &Value) -> Result<String> {
         let base @ 2..=36 = self.precision.unwrap_or(10) as u128 else {
-            return fail("a base is 2 to 36");
+            return fail("the base must be 2 to 36");
         };
         let number = number::exact(value)?;
         let rests = std::iter::successors(Some(number.unsigned_abs()), |&rest| {

@@ -1,4 +1,4 @@
-//! Functions of strings. Lengths and positions count Unicode code points.
+//! SQL string functions. Lengths and positions count Unicode code points.
 
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ pub(super) const TABLE: &[Function] = &[
         .options(&[(2, &["notrim", "leading", "trailing", "leading_notrim", "trailing_notrim"])]),
     function("tokens", 2..=3, tokens).options(&[(2, &["nocrlf"])]).costs(Cost::CONVERT),
     function("unescape", 1..=1, |call| {
-        unescape(call.text(0)?).map_or_else(|| fail("an escape is not valid"), Ok)
+        unescape(call.text(0)?).map_or_else(|| fail("invalid escape sequence"), Ok)
     })
     .costs(Cost::CONVERT),
     function("sprintf", 1..=MANY, |call| {
@@ -123,7 +123,7 @@ fn pad(call: &Call) -> Result<Value> {
     })
 }
 
-/// The text between separators: between all, or around the first or the last.
+/// Splits text at every separator, or only at the first or last.
 fn pieces<'a>(
     text: &'a str,
     separator: &'a str,

@@ -1,4 +1,4 @@
-//! Functions of dates and times. The local zone is UTC, so that all brokers agree.
+//! SQL date and time functions. The local time zone is UTC, so that all brokers agree.
 
 use jiff::civil::{Date, Time};
 use jiff::tz::Offset;
@@ -10,9 +10,9 @@ use crate::Value;
 use crate::error::{Result, fail};
 
 const UNITS: &[&str] = &["second", "millisecond", "microsecond", "nanosecond"];
-/// The longest format of a date.
+/// Maximum length of a date format.
 const FORMAT_BYTES_MAX: usize = 256;
-/// What may follow a `%` in a format.
+/// The specifiers that may follow `%` in a format.
 const FIELDS: [&str; 12] = ["Y", "m", "d", "H", "M", "S", "3N", "6N", "N", "z", ":z", "::z"];
 
 pub(super) const TABLE: &[Function] = &[
@@ -34,7 +34,7 @@ pub(super) const TABLE: &[Function] = &[
     function("mongo_date", 0..=2, mongo_date).options(&[(1, UNITS)]),
 ];
 
-/// A unit of time, as the digits that a second has after the point.
+/// A time unit, as the number of fractional digits of a second.
 #[derive(Clone, Copy)]
 struct Unit(usize);
 
@@ -73,8 +73,10 @@ fn to_rfc3339(call: &Call) -> Result<Value> {
 }
 
 fn from_rfc3339(call: &Call) -> Result<Value> {
-    let time =
-        call.text(0)?.parse().or_else(|_| fail("the string is not like 2025-01-31T12:00:00Z"))?;
+    let time = call
+        .text(0)?
+        .parse()
+        .or_else(|_| fail("the string is not a timestamp such as 2025-01-31T12:00:00Z"))?;
     Ok(Unit::of(call, 1).count(time))
 }
 
@@ -102,7 +104,7 @@ fn offset(call: &Call, index: usize) -> Result<Offset> {
     offset.map_or_else(|| fail("write the offset as 'Z', as '+08:00', or in seconds"), Ok)
 }
 
-/// Takes `Z`, `+hh`, `+hhmm` or `+hhmmss`, with or without colons.
+/// Parses `Z`, `+hh`, `+hhmm` or `+hhmmss`, with or without colons.
 fn read_offset(text: &mut &str) -> Option<Offset> {
     let sign;
     (sign, *text) = text.split_at_checked(1)?;
@@ -121,10 +123,10 @@ fn read_offset(text: &mut &str) -> Option<Offset> {
     Offset::from_seconds(sign * seconds).ok()
 }
 
-/// The fields of a format, each after the text before it. The last entry has the rest and no field.
+/// Splits a format into pairs of literal and specifier. The last pair has no specifier.
 fn fields(mut format: &str) -> Result<Vec<(&str, &'static str)>> {
     if format.len() > FORMAT_BYTES_MAX {
-        return fail(format!("a format has at most {FORMAT_BYTES_MAX} bytes"));
+        return fail(format!("a format must be at most {FORMAT_BYTES_MAX} bytes"));
     }
     let mut fields = Vec::new();
     while let Some((literal, rest)) = format.split_once('%') {
@@ -177,8 +179,8 @@ fn date_to_unix_ts(call: &Call) -> Result<Value> {
     }
 }
 
-/// As in EMQX, only the fields count. The text may have other separators or a rest, and may end before
-/// a fraction or an offset. Its offset and the `given` one both apply.
+/// Parses leniently, as EMQX does: separators and trailing text are ignored, and a final fraction
+/// or offset is optional. The parsed and `given` offsets both apply.
 fn read_date(fields: &[(&str, &str)], mut text: &str, given: Offset) -> Option<Timestamp> {
     let (mut year, mut numbers, mut nanoseconds, mut own) = (1970, [1, 1, 0, 0, 0], 0, Offset::UTC);
     for pair in fields.windows(2) {

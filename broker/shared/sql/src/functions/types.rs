@@ -1,4 +1,4 @@
-//! Functions that test and convert types, and that supply defaults.
+//! SQL functions for type tests, conversions and defaults.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::error::{Result, fail};
 use crate::number::{self, is_integer, is_number};
 use crate::operator::{Numbers, alike, stringify};
 
-/// The most digits after the point, as in EMQX.
+/// Maximum decimal places, as in EMQX.
 pub(super) const DECIMALS_MAX: usize = 253;
 
 pub(super) const TABLE: &[Function] = &[
@@ -98,7 +98,7 @@ fn float(call: &Call) -> Result<Value> {
 fn decimals(call: &Call) -> Result<String> {
     match call.count(1)? {
         decimals @ ..=DECIMALS_MAX => number::with_decimals(finite(call)?, decimals, call.meter),
-        _ => fail(format!("ask for at most {DECIMALS_MAX} decimals")),
+        _ => fail(format!("specify at most {DECIMALS_MAX} decimals")),
     }
 }
 
@@ -109,7 +109,7 @@ fn utf8(call: &Call) -> Result<Arc<str>> {
     }
 }
 
-/// The first value that is there. Without one, a final `null` stays.
+/// The first non-blank value. If there is none, a final `null` is preserved.
 fn coalesce(call: &Call, is_blank: fn(&Value) -> bool) -> Result<Value> {
     let values = match call.arguments {
         [Value::Array(items)] => items,

@@ -1,4 +1,4 @@
-//! jq's operators, and its order of values.
+//! jq operators and value ordering.
 
 use std::cmp::Ordering;
 use std::ops::{Add, Div, Mul, Neg, Rem, Sub};

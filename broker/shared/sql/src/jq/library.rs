@@ -1,4 +1,4 @@
-//! jq's standard library, without the filters that reach outside the message.
+//! The jq standard library, without filters that access anything outside the message.
 
 use jaq_core::load::parse::Def;
 use jaq_core::native::{self, Filter, Fun, bome, unary, v};
@@ -9,7 +9,7 @@ use super::patterns::{Wanted, search};
 use super::{Jq, Metered, meter};
 use crate::{Value, json};
 
-/// What jaq's own definitions build on. Numbers are always finite here.
+/// Primitives that jaq's definitions depend on. Numbers are always finite here.
 const BASICS: &str = r#"
 def nan: null;
 def infinite: 1.7976931348623157e308;
@@ -25,7 +25,7 @@ def strflocaltime($format): strftime($format);
 def localtime: gmtime;
 "#;
 
-/// What jaq defines only for its own type of values.
+/// Filters that jaq defines only for its own value type.
 const EXTRAS: &str = r#"
 def tonumber: (if isstring then _number end | numbers) // error("not a number");
 def @json: tojson;
@@ -67,11 +67,11 @@ pub(super) fn natives() -> impl Iterator<Item = Fun<Metered>> {
     let standard = jaq_std::funs::<Metered>().filter_map(|(name, arguments, run)| {
         let name = match name {
             "env" | "now" | "localtime" | "strflocaltime" | "debug_empty" | "stderr_empty" => None,
-            // These loop as often as an argument says.
+            // An argument controls their iteration count, which is unbounded.
             "jn" | "yn" => None,
-            // These search without the meter.
+            // These searches are unmetered.
             "matches" | "split_matches" | "split_" => None,
-            // These allocate before the meter sees a result, so `BASICS` pays in advance.
+            // These allocate before the result is metered, so `BASICS` charges in advance.
             "escape_html" => Some("_escape_html"),
             "unescape_html" => Some("_unescape_html"),
             "escape_sh" => Some("_escape_sh"),
@@ -123,7 +123,7 @@ fn to_number(text: Jq) -> ValR<Jq> {
     number.map(Jq::made).ok_or_else(|| Error::typ(text, "a number"))
 }
 
-/// Pays for escaping a text, or for a date in that format. Five bytes of a format can ask for 255.
+/// Charges for escaping text or formatting a date. Five format bytes can produce 255.
 fn afford(text: Jq) -> Jq {
     let bytes = text.value.as_bytes().unwrap_or_default();
     let special = bytes.iter().filter(|byte| **byte == b'%').count();

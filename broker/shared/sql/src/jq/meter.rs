@@ -1,8 +1,8 @@
-//! Stops a jq program that works too much or recurses too deeply.
+//! Enforces work and recursion limits on jq programs.
 //!
-//! jaq has no limits of its own, and calls our code through traits that have no context and can't
-//! fail. So the meter is local to the thread, and a stop unwinds to [`run`]. That is no panic: no
-//! hook runs, and jq's `try` can't catch it.
+//! jaq has no limits, and calls this crate through infallible traits without a context. So the
+//! meter is thread-local, and exceeding it unwinds to [`run`]. No panic hook runs, and jq's `try`
+//! cannot catch it.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -12,7 +12,7 @@ use crate::error::{Result, fail};
 use crate::meter::Meter;
 use crate::{EvalError, Value};
 
-/// The most stack that a program uses. A thread has 2 MiB.
+/// A program's stack limit. A thread has 2 MiB.
 const STACK_BYTES_MAX: usize = 512 << 10;
 
 thread_local! {
@@ -20,7 +20,7 @@ thread_local! {
     static STACK_START: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs `program` at the cost of `meter`.
+/// Runs `program`, charging `meter`.
 pub(super) fn run(meter: &Rc<Meter>, program: impl FnOnce() -> Result<Value>) -> Result<Value> {
     STACK_START.set(stack_position());
     let before = METER.replace(Rc::clone(meter));
@@ -41,7 +41,7 @@ pub(super) fn stop(error: EvalError) -> ! {
     resume_unwind(Box::new(error))
 }
 
-/// Does work on the program's meter. An error stops the program.
+/// Runs `work` with the program's meter. An error aborts the program.
 pub(super) fn with<T>(work: impl FnOnce(&Meter) -> Result<T>) -> T {
     METER.with_borrow(|meter| work(meter)).unwrap_or_else(|error| stop(error))
 }
@@ -53,8 +53,8 @@ pub(super) fn step(count: usize) {
     with(|meter| meter.step(count));
 }
 
-/// Memory of the interpreter, which is paid for as long as this lives. jaq allocates out of our sight,
-/// but whatever it keeps holds one of our values or contexts.
+/// A guard that charges for interpreter memory until dropped. jaq's allocations cannot be observed,
+/// but each lasting one contains one of our values or contexts.
 pub(super) struct Held<const BYTES: usize>(());
 
 impl<const BYTES: usize> Held<BYTES> {

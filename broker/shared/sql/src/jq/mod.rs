@@ -1,4 +1,4 @@
-//! The function `jq`: the interpreter jaq, on our values and on a message's meter.
+//! The SQL function `jq`: runs the jaq interpreter on rule values, within the message's budget.
 
 mod arithmetic;
 mod library;
@@ -18,11 +18,11 @@ use crate::error::{Result, brief, fail};
 use crate::input::Input;
 use value::Jq;
 
-/// The most brackets in a program. jaq's lexer recurses into each.
+/// Maximum brackets in a program. jaq's lexer recurses into each.
 const BRACKETS_MAX: usize = 200;
-/// The greatest [`height`] of a program. jaq's parser and compiler recurse along it.
+/// Maximum [`height`] of a program, which bounds recursion in jaq's parser and compiler.
 const HEIGHT_MAX: usize = 256;
-/// The meter's steps for one of the interpreter.
+/// Meter steps per interpreter step.
 const STEPS: usize = 32;
 
 /// A compiled program.
@@ -46,12 +46,12 @@ struct Run<'a> {
     terms: &'a Lut<Metered>,
     now_ns: i64,
     patterns: &'a patterns::Compiled,
-    /// Each computation that waits for its turn has a clone.
+    /// Each suspended computation holds a clone.
     _held: meter::Held<256>,
 }
 
 impl<'a> HasLut<'a, Metered> for Run<'a> {
-    /// jaq asks for the table at every step.
+    /// jaq calls this at every step.
     fn lut(&self) -> &'a Lut<Metered> {
         meter::step(STEPS);
         self.terms
@@ -128,7 +128,7 @@ fn inner<'t, 's>(token: &'t Token<&'s str>) -> Vec<&'t [Token<&'s str>]> {
     }
 }
 
-/// An upper bound on the depth of the syntax tree. It checks the definitions on the way.
+/// An upper bound on the depth of the syntax tree. Also validates definitions.
 fn height(tokens: &[Token<&str>]) -> Result<usize> {
     let weight = |token: &Token<&str>| match token.0 {
         ":" | "then" | "else" | "end" => 0,
@@ -151,8 +151,8 @@ fn height(tokens: &[Token<&str>]) -> Result<usize> {
     Ok(own + tallest)
 }
 
-/// Refuses recursion with a filter as an argument. It chains closures without using the stack,
-/// and dropping that chain would overflow it.
+/// Rejects recursion with a filter argument. It chains closures on the heap, and dropping that
+/// chain would overflow the stack.
 fn check_definition(tokens: &[Token<&str>]) -> Result<()> {
     let [Token("def", _), Token(name, _), Token(_, Tok::Block(parameters)), rest @ ..] = tokens
     else {

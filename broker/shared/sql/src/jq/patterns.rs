@@ -1,4 +1,4 @@
-//! The filters behind jq's `test`, `match`, `sub` and `splits`, on metered regular expressions.
+//! Metered regular expression filters for jq's `test`, `match`, `sub` and `splits`.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -14,14 +14,14 @@ use crate::error::{Result, fail};
 use crate::meter::Meter;
 use crate::pattern::Pattern;
 
-/// The patterns that one run keeps compiled. One more empties the list.
+/// Maximum cached patterns per run. The cache is cleared on overflow.
 const COMPILED_MAX: usize = 16;
 
-/// Patterns, each after its text and its flags.
+/// Compiled patterns, keyed by source and flags.
 #[derive(Default)]
 pub(super) struct Compiled(RefCell<Vec<([Value; 2], Rc<Pattern>)>>);
 
-/// What a filter gives.
+/// The output of a filter.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
     Matches,
@@ -37,10 +37,10 @@ impl Compiled {
             return Ok(Rc::clone(pattern));
         }
         let [Value::Text(text), Value::Text(flags)] = &key else {
-            return fail("a regular expression and its flags are strings");
+            return fail("a regular expression and its flags must be strings");
         };
         if !flags.chars().all(|flag| "gnimslxp".contains(flag)) {
-            return fail("the flags of a regular expression are among g, n, i, m, s, l, x and p");
+            return fail("regular expression flags must be among g, n, i, m, s, l, x and p");
         }
         let syntax = syntax::Config::new()
             .case_insensitive(flags.contains('i'))
@@ -58,7 +58,7 @@ impl Compiled {
     }
 }
 
-/// A dot matches a character, but `\w` and its kin know only ASCII.
+/// A dot matches any character, but `\w` and similar classes match only ASCII.
 fn with_ascii_classes(text: &str) -> String {
     let (mut out, mut characters) = (String::new(), text.chars());
     while let Some(next) = characters.next() {
@@ -78,7 +78,7 @@ fn with_ascii_classes(text: &str) -> String {
     out
 }
 
-/// Takes a pattern and its flags as arguments, and gives an array.
+/// Takes a pattern and its flags as arguments, and returns an array.
 pub(super) fn search(wanted: Wanted, (mut context, text): Cv<'_, Metered>) -> ValR<Jq> {
     let (flags, pattern) = (context.pop_var().read(), context.pop_var().read());
     let (text, has) =

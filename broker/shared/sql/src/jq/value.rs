@@ -1,4 +1,4 @@
-//! Our values as jaq sees them. Each operation pays for what it reads and makes.
+//! Adapts rule values to jaq's value traits. Every operation is metered.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,24 +13,24 @@ use crate::error::Result as Metered;
 use crate::meter::Buffer;
 use crate::{EvalError, Map, Value, json, number};
 
-/// The longest path. jaq drops a path recursively, and `null` can be indexed without end.
+/// Maximum path length. jaq drops paths recursively, and `null` can be indexed indefinitely.
 const PATH_STEPS_MAX: u16 = 1024;
 
 pub(super) struct Jq {
     pub(super) value: Value,
-    /// How many indexes and slices in a row have led to it.
+    /// The number of consecutive index and slice operations that produced this value.
     steps: u16,
-    /// Its place in one of jaq's lists, or among its variables.
+    /// Accounts for the value's slot in a jaq list or variable.
     held: meter::Held<96>,
 }
 
 impl Jq {
-    /// A value that is paid for.
+    /// Wraps a value that is already charged.
     pub(super) fn of(value: impl Into<Value>) -> Self {
         Self { value: value.into(), steps: 0, held: meter::Held::new() }
     }
 
-    /// A value that was just made. It is small, or there was room for it.
+    /// Charges for a new value, which is small or was checked against the budget.
     pub(super) fn made(value: impl Into<Value>) -> Self {
         Self::of(meter::with(|meter| meter.read(meter.made(value)?)))
     }
@@ -39,7 +39,7 @@ impl Jq {
         Self::of(meter::with(|meter| meter.text(bytes)))
     }
 
-    /// Elements or members that were added through the meter.
+    /// Wraps elements or members that are already charged.
     pub(super) fn wrapped(filled: impl Into<Value>) -> Self {
         Self::of(meter::with(|meter| meter.wrap(filled)))
     }
@@ -50,12 +50,12 @@ impl Jq {
         }))
     }
 
-    /// The value, to be put into another one.
+    /// Unwraps the value for insertion into another.
     pub(super) fn read(self) -> Value {
         meter::with(|meter| meter.read(self.value))
     }
 
-    /// The string that `write` makes of it.
+    /// Converts the value to a string with `write`.
     pub(super) fn written(self, write: fn(&Value, &mut Buffer) -> Metered<()>) -> Self {
         Self::of(meter::with(|meter| {
             let mut out = meter.buffer();
@@ -82,7 +82,7 @@ impl Jq {
         }
     }
 
-    /// What this index means among `length` elements, unless that is before the first.
+    /// Resolves this index among `length` elements; `None` if it is before the first.
     fn position(&self, length: usize) -> ValR<Option<usize>, Self> {
         let index = jaq_std::ValT::as_f64(self)
             .ok_or_else(|| Error::typ(self.clone(), "an array's index"))?;
@@ -103,7 +103,7 @@ fn span(range: Range<&Jq>, length: usize) -> ValR<std::ops::Range<usize>, Jq> {
     Ok(start..bound(range.end, length)?.max(start))
 }
 
-/// An array to change. The copy of a shared one is paid for.
+/// Returns a mutable array, charging for the copy if it is shared.
 pub(super) fn owned_array(items: Arc<Vec<Value>>) -> Vec<Value> {
     owned(items, Value::Array)
 }
@@ -119,7 +119,7 @@ fn owned<T: Clone>(shared: Arc<T>, value: fn(Arc<T>) -> Value) -> T {
     })
 }
 
-/// The first output of an update. None deletes the member.
+/// The first output of an update. No output deletes the member.
 fn first<'a>(mut outputs: impl Iterator<Item = ValX<'a, Jq>>) -> ValX<'a, Option<Value>, Jq> {
     Ok(outputs.next().transpose()?.map(Jq::read))
 }
@@ -285,7 +285,7 @@ impl jaq_std::ValT for Jq {
     }
 
     fn as_bytes(&self) -> Option<&[u8]> {
-        // jaq's filters of strings make a copy or two before we see their result.
+        // jaq's string filters make one or two copies before their result is metered.
         meter::with(|meter| meter.afford(3 * self.value.text_bytes()));
         meter::step(self.value.text_bytes());
         self.value.as_bytes()
@@ -301,7 +301,7 @@ impl jaq_std::ValT for Jq {
 }
 
 impl Clone for Jq {
-    /// Some of jaq's loops take no step of the interpreter, but all of them clone.
+    /// Metered, because some jaq loops take no interpreter step, but all of them clone.
     fn clone(&self) -> Self {
         meter::step(4);
         Self { value: self.value.clone(), steps: self.steps, held: self.held.clone() }
@@ -309,7 +309,7 @@ impl Clone for Jq {
 }
 
 impl fmt::Display for Jq {
-    /// Only errors show a value, and they must not quote the message.
+    /// Only used in errors, which must not quote message content.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.value.kind())
     }

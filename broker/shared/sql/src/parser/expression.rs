@@ -1,4 +1,4 @@
-//! Parses expressions by the binding power of their operators (Pratt's method).
+//! A Pratt parser for SQL expressions.
 
 use mqtt_protocol::topic;
 
@@ -10,7 +10,7 @@ use crate::limits::DEPTH_MAX;
 use crate::operator::Operator;
 use crate::{Value, number};
 
-/// The most regular expressions and jq programs in a statement.
+/// Maximum regular expressions and jq programs per statement.
 const COMPILED_MAX: usize = 64;
 
 const NOT_POWER: u8 = 3;
@@ -149,7 +149,7 @@ impl Parser<'_> {
         Ok(Expression::Constant(value))
     }
 
-    /// Expressions between commas up to `close`, and where each starts.
+    /// Parses comma-separated expressions up to `close`, with their offsets.
     fn list(&mut self, close: &str) -> Parsed<(Vec<usize>, Vec<Expression>)> {
         let (mut offsets, mut items) = (Vec::new(), Vec::new());
         while !self.eat(close) {

@@ -14,7 +14,7 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Token<'a> {
     pub(super) kind: Kind,
-    /// As it is written, with its quotes.
+    /// The source text, including quotes.
     pub(super) text: &'a str,
     pub(super) at: usize,
 }
@@ -25,7 +25,7 @@ impl Token<'_> {
         self.text.eq_ignore_ascii_case(text)
     }
 
-    /// Its text without quotes. A doubled quote is one quote; a backslash is a backslash.
+    /// The unquoted text. A doubled quote is one quote; backslashes are literal.
     pub(super) fn content(&self) -> String {
         if self.kind != Kind::Quoted {
             return self.text.into();
@@ -35,8 +35,8 @@ impl Token<'_> {
     }
 }
 
-/// The tokens of `source`, without the end. An unknown character is a symbol, which the parser
-/// refuses with what it expects there.
+/// Tokenises `source`, without an end token. An unknown character becomes a symbol, so that the
+/// parser can report what it expected.
 pub(super) fn tokens(source: &str) -> Result<Vec<Token<'_>>, SyntaxError> {
     let (mut tokens, mut rest) = (Vec::<Token>::new(), source);
     loop {
@@ -78,7 +78,7 @@ fn quoted(text: &str, quote: char) -> Option<usize> {
     Some(length)
 }
 
-/// Letters count too, so that `0x1F` is refused and not read as `0 AS x1F`.
+/// Includes letters, so that `0x1F` is rejected rather than parsed as `0 AS x1F`.
 fn number(text: &[u8]) -> usize {
     let mut length = 0;
     loop {

@@ -1,4 +1,4 @@
-//! Parses a statement, resolves its names, and checks what is known without a message.
+//! Parses a statement, resolves its names, and runs static checks.
 
 mod expression;
 mod lexer;
@@ -16,9 +16,9 @@ use lexer::{Kind, Token};
 
 type Parsed<T> = Result<T, SyntaxError>;
 
-/// The most sources after `FROM`.
+/// Maximum sources after `FROM`.
 const SOURCES_MAX: usize = 256;
-/// The most entries in a list of columns.
+/// Maximum entries in a column list.
 const COLUMNS_MAX: usize = 512;
 
 const KEYWORDS: [&str; 18] = [
@@ -26,7 +26,7 @@ const KEYWORDS: [&str; 18] = [
     "end", "and", "or", "not", "in", "div", "mod",
 ];
 
-/// What a statement is for.
+/// Whether a statement is a rule or a transformation.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
     #[default]
@@ -60,9 +60,9 @@ struct Parser<'a> {
     depth: usize,
     /// The aliases in scope.
     aliases: Vec<(Place, Path)>,
-    /// Where the list that is being parsed puts its columns. A condition has no such place.
+    /// The destination of the column list being parsed; `None` in a condition.
     list: Option<Place>,
-    /// The last of them that an expression has read.
+    /// The index of the last alias that an expression references.
     alias_read: Option<usize>,
     is_in_where: bool,
     /// Names that must be fields. They are checked once the sources are known.
@@ -162,7 +162,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// The expression after a keyword, if that comes next.
+    /// Parses an optional clause that starts with `keyword`.
     fn clause(&mut self, keyword: &str) -> Parsed<Option<Expression>> {
         self.eat(keyword).then(|| self.expression()).transpose()
     }
@@ -197,8 +197,9 @@ impl<'a> Parser<'a> {
             if column.name().is_some_and(|name| loses_element(name, &columns)) {
                 return self.refuse(
                     at,
-                    "an index in a column's name makes an array of one element, and an earlier \
-                     column has made it; give each column a name with `AS`, or append with `[-0]`",
+                    "an index in a column's name creates a one-element array, which an earlier \
+                     column already created; give each column a name with `AS`, or append with \
+                     `[-0]`",
                 );
             }
             columns.push(column);
@@ -259,7 +260,7 @@ impl<'a> Parser<'a> {
             statement.fields().chain(self.aliases.iter().filter_map(|(_, alias)| alias.root()));
         let hint = match nearest(name, known) {
             _ if statement.each.as_ref().is_some_and(|each| each.item.root() == Some(name)) => {
-                "only DO and INCASE see the element".into()
+                "only DO and INCASE can access the element".into()
             }
             _ if name == "retain" => "write `flags.retain`".into(),
             _ if name == "user_properties" => "write `pub_props.'User-Property'`".into(),
@@ -290,10 +291,10 @@ fn loses_element(name: &Path, earlier: &[Column]) -> bool {
     earlier.iter().filter_map(Column::name).any(collides) && !earlier.iter().any(is_whole)
 }
 
-/// What to select in place of an event that only EMQX has.
+/// Suggests an alternative to an EMQX-only event.
 fn instead_of(event: &str) -> String {
     if event.ends_with("check_authn_complete") {
-        "select \"$events/client_connack\", whose `reason_code` tells how a login ended".into()
+        "select \"$events/client_connack\", whose `reason_code` is the authentication result".into()
     } else if event.ends_with("check_authz_complete") {
         "select \"$events/message_dropped\" with `reason = 'not_authorized'` for refused messages, \
          or \"$events/session_subscribed\" for granted subscriptions"
@@ -322,14 +323,16 @@ fn add_source(statement: &mut Statement, filter: String) -> Result<(), String> {
             );
         }
         Some("$bridges" | "$sources") => {
-            return Err("name the local topics that the bridge publishes to".into());
+            return Err("specify the local topics that the bridge publishes to".into());
         }
         Some(prefix @ ("$share" | "$queue" | "$exclusive" | "$delayed")) => {
             return Err(format!("a rule reads plain topic filters; remove the prefix `{prefix}`"));
         }
         _ if statement.filters.contains(&filter) => {}
         _ if statement.filters.len() == SOURCES_MAX => {
-            return Err(format!("a rule has at most {SOURCES_MAX} topic filters; use wildcards"));
+            return Err(format!(
+                "a rule can have at most {SOURCES_MAX} topic filters; use wildcards"
+            ));
         }
         _ => statement.filters.push(filter),
     }

@@ -1,4 +1,4 @@
-//! Parses paths, and finds the aliases and fields that they mean.
+//! Parses paths, and resolves them to aliases and fields.
 
 use super::lexer::Kind;
 use super::{Parsed, Parser};
@@ -9,7 +9,7 @@ use crate::path::Step;
 use crate::{Event, Path};
 
 impl Parser<'_> {
-    /// Whether a field or an alias in double quotes comes next. Other text in them is a string.
+    /// Whether a double-quoted field or alias comes next. Other quoted text is a string.
     pub(super) fn at_quoted_name(&self) -> bool {
         let token = self.peek(0);
         token.text.starts_with('"') && {
@@ -34,7 +34,7 @@ impl Parser<'_> {
                 [] => field,
                 steps => Expression::Access(field.into(), vec![Access::Steps(steps.to_vec())]),
             };
-            // EMQX asks the message first in WHERE, and the alias first elsewhere.
+            // In EMQX, message fields take precedence in WHERE, and aliases elsewhere.
             meanings
                 .insert(if is_in_payload && self.is_in_where { 0 } else { meanings.len() }, field);
         }
@@ -44,8 +44,8 @@ impl Parser<'_> {
         })
     }
 
-    /// The places whose aliases may give a path its value, from the innermost on, and whether the last
-    /// hides the message's field. As in EMQX, an alias without a value hides nothing from its own list.
+    /// The alias scopes that may resolve a path, innermost first, and whether the last shadows the
+    /// message field. As in EMQX, an alias without a value shadows nothing in its own list.
     fn selected(&mut self, path: &Path) -> (Vec<Expression>, bool) {
         let mut meanings = Vec::new();
         for place in [Place::Do, Place::Item, Place::Columns] {
@@ -68,7 +68,7 @@ impl Parser<'_> {
         (meanings, false)
     }
 
-    /// Refuses the steps that only an alias can have.
+    /// Rejects path steps that are valid only in an alias.
     pub(super) fn readable(&self, at: usize, steps: Vec<Step>) -> Parsed<Vec<Step>> {
         if steps.iter().any(|step| matches!(step, Step::Prepend | Step::Append)) {
             return self.refuse(at, "the first element of an array has the index 1");
@@ -84,7 +84,7 @@ impl Parser<'_> {
             steps.push(step);
         }
         if steps.len() > DEPTH_MAX {
-            return self.refuse(at, format!("a path has at most {DEPTH_MAX} levels"));
+            return self.refuse(at, format!("a path can have at most {DEPTH_MAX} levels"));
         }
         Ok(Path(steps))
     }

@@ -1,7 +1,7 @@
-//! Regular expressions as PCRE, which EMQX uses, reads them.
+//! Regular expressions with PCRE semantics, for EMQX compatibility.
 //!
-//! The library can't look ahead, which `$` does before a final line break. So a group of our own takes
-//! that break, and a match gives it back.
+//! `$` matches before a final line break, but the library has no lookahead. So a synthetic group
+//! captures the break, which is then trimmed from the match.
 
 mod translate;
 
@@ -19,11 +19,11 @@ use translate::{BREAK_GROUP, translate};
 #[derive(Debug)]
 pub(crate) struct Pcre {
     pattern: Pattern,
-    /// The library's numbers of the author's groups, from that of the whole match on.
+    /// The library's indexes of the user's groups, starting with group 0.
     groups: Vec<usize>,
-    /// Those of the groups that take a final line break.
+    /// The indexes of the synthetic groups that capture a final line break.
     breaks: Vec<usize>,
-    /// Whether something after a `$` might want that break too.
+    /// Whether the pattern after a `$` could also consume that break.
     goes_on_after_end: bool,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Found<'a> {
 }
 
 impl Pcre {
-    /// A pattern in ASCII works on bytes, as in EMQX. That also keeps `\w{64}` small.
+    /// An ASCII pattern matches bytes, as in EMQX. That also keeps `\w{64}` small.
     pub(crate) fn compile(text: &str, meter: &Meter) -> Result<Self> {
         meter.step(text.len().saturating_mul(16))?;
         meter.afford(text.len().saturating_mul(96))?;
@@ -76,8 +76,8 @@ impl Pcre {
     fn check(&self, text: &[u8]) -> Result<()> {
         if self.goes_on_after_end && text.ends_with(b"\n") {
             return fail(
-                "the pattern goes on after `$`, and the text ends with a line break; \
-                 write `\\z` for `$`, or trim() the text",
+                "the pattern continues after `$`, and the text ends with a line break; write `\\z` \
+                 for `$`, or trim() the text",
             );
         }
         Ok(())
@@ -85,14 +85,14 @@ impl Pcre {
 }
 
 impl<'a> Found<'a> {
-    /// The text of a group. It is empty if the group took no part, or doesn't exist.
+    /// The text of a group; empty if the group did not match or does not exist.
     pub(crate) fn group(&self, index: usize) -> &'a [u8] {
         let span = self.groups.get(index).and_then(|index| self.captures.get_group(*index));
         let end = self.whole.end;
         span.map_or(b"", |span| &self.text[span.start.min(end)..span.end.min(end)])
     }
 
-    /// The number of the last group that took part.
+    /// The number of the last group that matched.
     pub(crate) fn last(&self) -> usize {
         self.groups.iter().rposition(|index| self.captures.get_group(*index).is_some()).unwrap_or(0)
     }

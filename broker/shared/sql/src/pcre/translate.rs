@@ -1,23 +1,23 @@
-//! Rewrites what PCRE spells differently from the library, and refuses what the library can't do.
+//! Translates PCRE syntax for the regex library, and rejects unsupported features.
 
 use std::borrow::Cow;
 
 use crate::error::{Result, fail};
 
-/// How the names of the groups start that take a final line break. PCRE allows no such name.
+/// Name prefix of the groups that capture a final line break. It is not a valid PCRE name.
 pub(super) const BREAK_GROUP: &str = "break.";
 
-/// How the tokens start that have no translation, what they are, and what to do.
+/// Unsupported tokens: their prefixes, the feature name, and a workaround.
 const REFUSED: [(&[&str], &str, &str); 6] = [
     (
         &["(?=", "(?!", "(?<=", "(?<!", r"\K", r"\G"],
         "look-around",
-        "match the text around too and take your part with a group, or combine two regex_match()",
+        "match the surrounding text too and use a capture group, or combine two regex_match() calls",
     ),
     (
         &[r"\1", r"\2", r"\3", r"\4", r"\5", r"\6", r"\7", r"\8", r"\9", r"\g", r"\k", "(?P="],
         "backreferences",
-        "take both parts with regex_extract(), and compare them with `=`",
+        "extract both parts with regex_extract(), and compare them with `=`",
     ),
     (&["(?>"], "atomic groups", "write `(?:`"),
     (&["(*"], "verbs", "write `(?u)` for `(*UTF8)`"),
@@ -25,8 +25,8 @@ const REFUSED: [(&[&str], &str, &str); 6] = [
     (&["[:<:]", "[:>:]"], "`[:<:]` and `[:>:]`", r"write `\b`"),
 ];
 
-/// The pattern in the library's syntax, and whether it may want more text after a `$`. What neither
-/// knows stays, and the library refuses it.
+/// Returns the translated pattern, and whether it may consume text after a `$`. Unknown syntax is
+/// passed through for the library to reject.
 pub(super) fn translate(pattern: &str) -> Result<(String, bool)> {
     let is_unicode = !pattern.is_ascii();
     let group = Group { is_unicode, ..Group::default() };
@@ -50,7 +50,7 @@ struct Translator<'a> {
     goes_on_after_end: bool,
 }
 
-/// The flags that hold in a group, and whether one of its earlier branches ends with `$`.
+/// A group's active flags, and whether an earlier branch ends with `$`.
 #[derive(Clone, Copy, Default)]
 struct Group {
     is_multiline: bool,
@@ -60,7 +60,7 @@ struct Group {
 }
 
 impl<'a> Translator<'a> {
-    /// The next token that is no comment. A quoted character comes with its escape.
+    /// The next token, skipping comments. A quoted character is returned escaped.
     fn token(&mut self, is_in_class: bool) -> Result<Option<Cow<'a, str>>> {
         while let Some(first) = self.rest.chars().next() {
             if self.is_quoting && !self.rest.starts_with(r"\E") {
@@ -95,7 +95,7 @@ impl<'a> Translator<'a> {
     fn add(&mut self, token: &str) -> Result<()> {
         let is_count = matches!(token, "*" | "+" | "?") || (token.starts_with('{') && token != "{");
         if std::mem::replace(&mut self.is_after_count, is_count) && token == "+" {
-            return refuse("possessive counts such as `++`", "remove the second `+`");
+            return refuse("possessive quantifiers such as `++`", "remove the second `+`");
         }
         let is_end = token == r"\Z" || (token == "$" && !self.group.is_multiline);
         self.goes_on_after_end |= self.is_after_end && !is_end && !matches!(token, ")" | "|" | "?");
@@ -181,7 +181,7 @@ fn refuse<T>(what: &str, advice: &str) -> Result<T> {
 }
 
 fn spelling(token: &str) -> Cow<'_, str> {
-    // With braces, the library means a character and never a byte.
+    // With braces, the library matches a code point, never a byte.
     if let Some(digits) = token.strip_prefix(r"\x{").and_then(|rest| rest.strip_suffix('}'))
         && let Ok(byte) = u8::from_str_radix(digits, 16)
     {
@@ -198,7 +198,7 @@ fn spelling(token: &str) -> Cow<'_, str> {
     })
 }
 
-/// The length of the escape, count, start of a group, named class or character at the start.
+/// The length of the leading escape, quantifier, group opener, named class or character.
 fn token_length(rest: &str, first: char, is_in_class: bool) -> usize {
     let run = |start: usize, fits: fn(&u8) -> bool| {
         start + rest.bytes().skip(start).take(64).take_while(fits).count()

@@ -1,6 +1,6 @@
-//! Gives metrics the names that a birth has declared for their aliases.
+//! Resolves Sparkplug metric aliases to the names declared in the birth certificate.
 //!
-//! Each message reads the birth again, as far as it needs to. So no table is kept or gets stale.
+//! The birth is re-read as far as needed for each message, so there is no cache to go stale.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::{Fields, Item, Topic, Verb};
 use crate::error::Result;
 use crate::{Meter, Value, number};
 
-/// The births that a broker keeps.
+/// Access to a broker's retained birth certificates.
 pub trait Births: fmt::Debug + Send + Sync {
     /// Calls `read` with the payload that is retained on this topic, if there is one.
     fn with_birth(&self, certificate: &str, read: &mut dyn FnMut(&[u8]));
@@ -17,10 +17,10 @@ pub trait Births: fmt::Debug + Send + Sync {
 
 /// Adds `name` to the metrics of a decoded payload that have only an alias.
 ///
-/// A birth with a later timestamp than the payload's is not used: its aliases may mean other metrics.
+/// A birth newer than the payload is ignored, since its aliases may refer to other metrics.
 ///
 /// # Errors
-/// The meter refuses the work.
+/// The budget is exceeded.
 pub fn name_aliases(
     payload: &mut Value,
     topic: &str,
@@ -52,7 +52,7 @@ pub fn name_aliases(
     match found {
         Ok(true) => {}
         Err(error) if error.is_of_meter => return Err(error),
-        // A damaged birth is no fault of this message.
+        // A malformed birth must not fail this message.
         Ok(false) | Err(_) => return Ok(()),
     }
     for metric in Arc::make_mut(metrics) {
@@ -80,7 +80,7 @@ fn slot(names: &mut [(u64, Value)], alias: u64) -> Option<&mut Value> {
     Some(&mut names[at].1)
 }
 
-/// Fills in the names. Gives whether the birth is old enough for a payload that was `sent` then.
+/// Fills in the names. Returns whether the birth is no newer than `sent`.
 fn find(names: &mut [(u64, Value)], birth: &[u8], sent: u64, meter: &Meter) -> Result<bool> {
     let (mut fields, mut missing, mut born) = (Fields::of(birth), names.len(), None);
     while (missing > 0 || born.is_none())

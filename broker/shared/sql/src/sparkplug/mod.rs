@@ -1,4 +1,4 @@
-//! Sparkplug B 3.0: its topics, and its payloads, which are Protocol Buffers of a fixed schema.
+//! Sparkplug B 3.0 topics and payloads. Payloads are Protobuf messages with a fixed schema.
 
 mod aliases;
 mod layout;

@@ -1,4 +1,4 @@
-//! Reads a payload, field by field or as a value.
+//! Decodes a Sparkplug B payload, field by field or into a value.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub enum Item<'a> {
     Flag(bool),
     /// A floating-point number, which may be NaN.
     Float(f64),
-    /// A string. It may not be UTF-8.
+    /// A string, which might not be valid UTF-8.
     Text(&'a [u8]),
     /// Binary data.
     Bytes(&'a [u8]),
@@ -28,7 +28,7 @@ pub enum Item<'a> {
     Unknown(u64),
 }
 
-/// The fields of a message that are not read yet. Reading them allocates nothing.
+/// A cursor over a message's remaining fields. It does not allocate.
 #[derive(Clone, Copy)]
 pub struct Fields<'a> {
     rest: Input<'a, false>,
@@ -43,7 +43,7 @@ fn damaged() -> EvalError {
 }
 
 impl<'a> Fields<'a> {
-    /// The steps of reading one field.
+    /// Steps charged per field.
     pub const STEPS: usize = 4;
 
     /// The fields of a payload.
@@ -56,7 +56,7 @@ impl<'a> Fields<'a> {
         self.rest.0.is_empty() && self.packed.is_none()
     }
 
-    /// The next field with its name. `None` if the bytes are none, or are nested too deeply.
+    /// The next field and its name; `None` if the input is malformed or nested too deeply.
     pub fn read(&mut self) -> Option<(&'static str, Item<'a>)> {
         if let Some((field, mut packed)) = self.packed.take() {
             let item = item(&mut packed, field.1, self.depth)?;
@@ -71,7 +71,7 @@ impl<'a> Fields<'a> {
             }
             Some(field @ (_, Many(_))) if wire == Bytes.wire() => {
                 match self.rest.delimited().ok()? {
-                    // It has no element to give.
+                    // The packed field is empty.
                     [] => Some(("", Item::Unknown(number))),
                     packed => {
                         self.packed = Some((field, Input(packed)));
@@ -87,7 +87,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// As [`Self::read`], through the meter. `None` after the last field.
+    /// As [`Self::read`], but metered. `None` after the last field.
     pub(super) fn next(&mut self, meter: &Meter) -> Result<Option<(&'static str, Item<'a>)>> {
         if self.is_empty() {
             return Ok(None);
@@ -106,7 +106,7 @@ impl<'a> Fields<'a> {
             let value = match item {
                 Item::Number(number) => meter.made(Value::integer(number.into()))?,
                 Item::Flag(flag) => flag.into(),
-                // Sensors do send NaN, and one such metric must not cost the others.
+                // Sensors do send NaN, and one such metric must not fail the whole payload.
                 Item::Float(float) => Value::float(float).unwrap_or(Value::Null),
                 Item::Text(bytes) | Item::Bytes(bytes) => meter.text(bytes)?,
                 Item::Message(fields) => fields.value(meter)?,
@@ -121,10 +121,10 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Reads a payload as a map with the fields' declared names. It leaves extensions out.
+/// Decodes a payload into a map keyed by field name, omitting extensions.
 ///
 /// # Errors
-/// The bytes are no such payload, or the meter refuses the work.
+/// The payload is malformed, or the budget is exceeded.
 pub fn decode(payload: &[u8], meter: &Meter) -> Result<Value> {
     Fields::of(payload).value(meter)
 }

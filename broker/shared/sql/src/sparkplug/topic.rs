@@ -1,11 +1,11 @@
-//! The grammar of topics.
+//! Parses Sparkplug B topics.
 //!
 //! Spec: Sparkplug 3.0 chapters 4 and 10.
 
-/// A broker that is Sparkplug Aware retains each birth on this prefix and the birth's topic.
+/// A Sparkplug Aware broker retains each birth under this prefix plus the birth's topic.
 pub const CERTIFICATES: &str = "$sparkplug/certificates/";
 
-/// What a message says. It is the same for an edge node and for a device.
+/// The message type, without the distinction between edge node and device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verb {
     /// `NBIRTH` or `DBIRTH`.
@@ -27,7 +27,7 @@ pub enum Topic<'a> {
     Edge {
         /// The Group ID.
         group: &'a str,
-        /// What the message says.
+        /// The message type.
         verb: Verb,
         /// The Edge Node ID.
         node: &'a str,
@@ -37,10 +37,10 @@ pub enum Topic<'a> {
 }
 
 impl<'a> Topic<'a> {
-    /// Reads a topic name.
+    /// Parses a topic name.
     ///
     /// # Errors
-    /// Its fault, as the rest of a sentence about the topic.
+    /// The problem, worded to follow "the topic".
     pub fn parse(topic: &'a str) -> Result<Self, &'static str> {
         let rest = topic.strip_prefix("spBv1.0/").ok_or("doesn't start with spBv1.0/")?;
         let mut levels = rest.split('/');
@@ -56,16 +56,16 @@ impl<'a> Topic<'a> {
             "NDEATH" | "DDEATH" => Verb::Death,
             "NDATA" | "DDATA" => Verb::Data,
             "NCMD" | "DCMD" => Verb::Command,
-            _ => return Err("has no message type of Sparkplug B as its third level"),
+            _ => return Err("has no Sparkplug B message type as its third level"),
         };
         match (kind.starts_with('D'), device) {
-            (true, None) => Err("names no device, which its message type needs"),
-            (false, Some(_)) => Err("names a device, though its message type is an edge node's"),
+            (true, None) => Err("has no device ID, which its message type requires"),
+            (false, Some(_)) => Err("has a device ID, but its message type is for an edge node"),
             _ => Ok(Self::Edge { group, verb, node, device }),
         }
     }
 
-    /// Where the birth of this topic's edge node or device is kept. A host has none.
+    /// The topic that retains this edge node's or device's birth; `None` for a host.
     pub fn certificate(self) -> Option<String> {
         let Self::Edge { group, node, device, .. } = self else { return None };
         Some(match device {

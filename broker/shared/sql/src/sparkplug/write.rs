@@ -1,17 +1,17 @@
-//! Writes a payload.
+//! Encodes a Sparkplug B payload.
 
 use super::layout::Type::{Bool, Bytes, Double, Float, Many, Nested, Text, U32, U64};
 use super::layout::{Field, PAYLOAD, Schema};
 use crate::error::{Result, fail};
 use crate::{EvalError, Map, Meter, Value, number};
 
-/// Writes a map, as [`decode`](super::decode) gives it, as a payload.
+/// Encodes a map in the form that [`decode`](super::decode) returns.
 ///
 /// # Errors
-/// A key is no field, a value doesn't fit its field, or the meter refuses the work.
+/// A key is unknown, a value is invalid for its field, or the budget is exceeded.
 pub fn encode(value: &Value, meter: &Meter) -> Result<Vec<u8>> {
     let Value::Map(map) = value else {
-        return fail(format!("a Sparkplug B payload is made of a map, not of {}", value.kind()));
+        return fail(format!("a Sparkplug B payload must be a map, not {}", value.kind()));
     };
     // No field is longer than its value in memory, and each level copies those below it.
     let bytes = meter.weigh(value)?;

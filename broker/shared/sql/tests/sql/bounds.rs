@@ -1,4 +1,4 @@
-//! No statement and no message can crash a rule or keep it busy for ever.
+//! Tests that no statement or message can crash or hang a rule.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Barrier};
@@ -90,7 +90,8 @@ fn rules_share_the_memory_of_a_message_and_small_objects_count_at_their_real_siz
     let padded = "SELECT strlen(pad('', 3000000))";
     assert_eq!(among(2, padded, ""), "done");
     assert!(
-        among(16, padded, "").contains("too much memory for this message (64 MiB in all, which 16")
+        among(16, padded, "")
+            .contains("too much memory for this message (64 MiB in total, which 16")
     );
     // 300 KB of JSON, and 22 MB of maps.
     let nests =

@@ -1,4 +1,4 @@
-//! The edges of statements and functions at which a rule from EMQX could get another value.
+//! Tests of EMQX compatibility in edge cases of statements and functions.
 
 use crate::{message, outcome, table, value};
 
@@ -12,7 +12,7 @@ fn an_index_in_a_name_changes_an_array_or_makes_one_of_one_element() {
         payload.a[2..3], 'text' => {"payload":{"a":[20,30]},"text":"text"}
         payload.a AS b, 0 AS b[2], 1 AS b[-1], 2 AS b[9], 3 AS b[-9] => {"b":[10,0,1]}
         5 AS b[-0], 6 AS b[-0], 4 AS b[0].v, length(b) AS n => {"b":[{"v":4},5,6],"n":3}
-        payload.a[1], payload.a[2] => ! column 22: an index in a column's name makes an array of one element
+        payload.a[1], payload.a[2] => ! column 22: an index in a column's name creates a one-element array
         payload.s[2].k, payload.s[2].v => ! give each column a name
         1 AS b[qos] => ! must be a number
         payload.a[-0] AS b => ! the index 1
@@ -54,7 +54,7 @@ fn fields_and_operators_are_functions_too() {
     let cases = r#"
         [msgid(), qos(), clientid(), username(), peerhost(), clientip()] => [42,1,"pump",null,"192.0.2.1","192.0.2.1"]
         [topic(), topic(3), flag('retain'), flags().dup, payload('n'), payload() = payload] => ["plant/pump/data","data",false,false,"7",true]
-        topic(4) => ! fewer levels
+        topic(4) => ! too few levels
         [div(-7, 2), mod(-7, 2), 9 mod (4), 9 div div(4, 2)] => [-3,-1,1,4]
         div(1, 0) => ! division by zero
         term_encode(1) => ! use json_encode()
@@ -148,7 +148,7 @@ fn the_end_of_a_pattern_may_lie_before_a_final_line_break() {
         [regex_replace('a¶a¶', 'a$', '[&]'), regex_replace('a¶', '$', '-'), regex_replace('a¶', '\s*\Z', '-')] => ["a\n[a]\n","a-\n-","a--"]
         [regex_extract('b¶', '(a$)|(b($))'), regex_replace('a¶a¶', '(?m:a$)|b$', '-')] => [["","b",""],"-\n-\n"]
         regex_match('a', '($|b)\s*') => true
-        regex_match('a¶', '($|b)\s*') => ! the pattern goes on after `$`
+        regex_match('a¶', '($|b)\s*') => ! the pattern continues after `$`
     "#;
     table(cases, |expression| value(&expression.replace('¶', "\n"), b""));
 }
@@ -156,16 +156,16 @@ fn the_end_of_a_pattern_may_lie_before_a_final_line_break() {
 #[test]
 fn what_only_pcre_can_do_is_refused_with_advice() {
     let cases = r"
-        a++b => ! column 24: a regular expression can't use possessive counts such as `++`; remove
+        a++b => ! column 24: a regular expression can't use possessive quantifiers such as `++`; remove
         a{2}+ => ! possessive
-        (?<!a)b => ! look-around; match the text around too
-        (a)\g1 => ! backreferences; take both parts
+        (?<!a)b => ! look-around; match the surrounding text too
+        (a)\g1 => ! backreferences; extract both parts
         (?>a) => ! atomic groups; write `(?:`
         a(?R)? => ! recursion
         (*UTF8)a => ! write `(?u)`
         \p{L} => ! start the pattern with `(?u)`
         (?u)\pL\++ => false
-        (a{999}){999} => ! too large; lower its counts
+        (a{999}){999} => ! too large; lower its repetition counts
     ";
     table(cases, |pattern| value(&format!("regex_match('', '{pattern}')"), b""));
 }

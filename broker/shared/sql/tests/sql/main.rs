@@ -1,4 +1,4 @@
-//! The language of rules, through the crate's public interface.
+//! Tests of rule SQL through the crate's public interface.
 #![cfg(test)]
 
 mod bounds;

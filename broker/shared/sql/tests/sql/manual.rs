@@ -1,4 +1,4 @@
-//! `docs/reference/rule-sql.md` says what the code does.
+//! Tests that `docs/reference/rule-sql.md` matches the implementation.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the SQL does for schemas: their functions, transformations and their event.
+//! Tests of schema functions, transformations and the validation failure event.
 
 use broker_sql::{Codecs, Coding, EvalError, Meter, Query, Transform, Value};
 

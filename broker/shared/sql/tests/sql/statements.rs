@@ -1,4 +1,4 @@
-//! Clauses, operators, functions and mistakes.
+//! Tests of clauses, operators, functions and errors.
 
 use broker_sql::{Event, Message, Query};
 
@@ -114,7 +114,7 @@ fn a_mistake_is_refused_with_its_line_and_column() {
         SELECT qos topic FROM "t" => ! column 12: expected a comma
         SELECT qos, FROM "t" => ! column 13: expected a field
         SELECT * FROM t/# => ! in quotes
-        SELECT * FROM "a/#/b" => ! column 15: `#` must stand alone
+        SELECT * FROM "a/#/b" => ! column 15: `#` must occupy the entire last level
         SELECT * FROM "$share/g/t" => ! remove the prefix
         SELECT * FROM "$events/message_acked" => ! no such event
         SELECT * FROM "$events/client_check_authn_complete" => ! select "$events/client_connack"

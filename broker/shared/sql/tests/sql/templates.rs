@@ -1,4 +1,4 @@
-//! Placeholders, their checks, and escaping.
+//! Tests of template placeholders, validation and escaping.
 
 use broker_sql::{Message, Query, Template};
 use proptest::prelude::*;

@@ -1,4 +1,4 @@
-//! The Protobuf wire reader.
+//! Tests of the Protobuf wire reader.
 
 use broker_sql::wire::{Input, WireError};
 

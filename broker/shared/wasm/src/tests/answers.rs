@@ -1,4 +1,4 @@
-//! Fields, pointers and verdicts: nothing that a guest says goes on unchecked.
+//! Tests that the fields, pointers and return codes from a guest are validated.
 
 use broker_extension::Hook::{
     Authenticate, Authorise, Connect, Deliver, Publish, Start, Subscribe, Timer, Unsubscribe,
@@ -83,17 +83,17 @@ fn a_hook_changes_only_what_is_its_own() {
     for (hook, call, said) in [
         (Publish, "read 20 0 0", "the unknown field 20"),
         (Publish, "remove -1", "the unknown field -1"),
-        (Publish, "number 12", "the unknown number 12"),
-        (Publish, "set_number 12 0L", "the unknown number 12"),
-        (Publish, "write CLIENT_ID 'x'", "wrote the client_id, which this hook can't change"),
-        (Publish, "write USERNAME 'root'", "wrote the username"),
-        (Publish, "set_number QOS 2L", "set the qos, which this hook can't change"),
-        (Deliver, "set_number RETAIN 1L", "set the retain"),
-        (Subscribe, "write PAYLOAD 'x'", "wrote the payload"),
-        (Unsubscribe, "set_number QOS 0L", "set the qos"),
-        (Connect, "append GROUPS 'admins'", "wrote the groups"),
-        (Authorise, "remove TOPIC", "wrote the topic"),
-        (Timer, "set_number TIME 0L", "set the time"),
+        (Publish, "number 12", "the unknown numeric field 12"),
+        (Publish, "set_number 12 0L", "the unknown numeric field 12"),
+        (Publish, "write CLIENT_ID 'x'", "this hook cannot change the client_id"),
+        (Publish, "write USERNAME 'root'", "this hook cannot change the username"),
+        (Publish, "set_number QOS 2L", "this hook cannot change the qos"),
+        (Deliver, "set_number RETAIN 1L", "this hook cannot change the retain"),
+        (Subscribe, "write PAYLOAD 'x'", "this hook cannot change the payload"),
+        (Unsubscribe, "set_number QOS 0L", "this hook cannot change the qos"),
+        (Connect, "append GROUPS 'admins'", "this hook cannot change the groups"),
+        (Authorise, "remove TOPIC", "this hook cannot change the topic"),
+        (Timer, "set_number TIME 0L", "this hook cannot change the time"),
     ] {
         assert_has(&answer(hook, &format!("(call ${call}) PASS"), "").expect_err(call), said);
     }
@@ -111,33 +111,37 @@ fn an_invalid_answer_is_a_failure_that_says_why() {
     let huge = format!("(call $write PAYLOAD {}) PASS", zeros(1 << 20));
     let long_state = format!("(call $write STATE {}) ALLOW", zeros(60_001));
     for (hook, body, said) in [
-        (Publish, "6", "it returned 6, which is no verdict"),
-        (Publish, "-1", "it returned -1, which is no verdict"),
-        (Publish, "ALLOW", "it returned allow, which has no meaning here"),
-        (Connect, "DISCARD", "it returned discard"),
-        (Authenticate, "CHALLENGE", "it returned challenge"),
-        (Timer, "REFUSE", "there is nothing to refuse"),
+        (Publish, "6", "the module returned 6, which is not a known verdict"),
+        (Publish, "-1", "the module returned -1, which is not a known verdict"),
+        (Publish, "ALLOW", "the module returned allow, which is not valid for this call"),
+        (Connect, "DISCARD", "the module returned discard"),
+        (Authenticate, "CHALLENGE", "the module returned challenge"),
+        (Timer, "REFUSE", "returned refuse, which is not valid for this hook"),
         (Start, "(call $write REASON 'no unit') REFUSE", "start failed: no unit"),
-        (Publish, "FAIL", "it gave no reason"),
-        (Publish, "(call $set_number CODE 0L) REFUSE", "0x0 is no error of a PubAck"),
-        (Publish, "(call $set_number CODE 0x187L) REFUSE", "0x187 is no error"),
-        (Subscribe, "(call $set_number CODE 0x86L) REFUSE", "0x86 is no error of a SubAck"),
-        (Publish, "(call $write TOPIC 'a/+') PASS", "its topic \"a/+\" is invalid"),
-        (Publish, "(call $remove TOPIC) PASS", "its topic \"\" is invalid"),
+        (Publish, "FAIL", "the module gave no reason"),
+        (Publish, "(call $set_number CODE 0L) REFUSE", "0x0 is not a valid PubAck"),
+        (
+            Publish,
+            "(call $set_number CODE 0x187L) REFUSE",
+            "0x187 is not a valid PubAck error code",
+        ),
+        (Subscribe, "(call $set_number CODE 0x86L) REFUSE", "0x86 is not a valid SubAck"),
+        (Publish, "(call $write TOPIC 'a/+') PASS", "the topic \"a/+\" is invalid"),
+        (Publish, "(call $remove TOPIC) PASS", "the topic \"\" is invalid"),
         (Publish, r"(call $write TOPIC 'a\00') PASS", "is invalid"),
         (Deliver, r"(call $write TOPIC '\ff') PASS", "the topic must be UTF-8"),
-        (Publish, "(call $write TOPIC '$SYS/x') PASS", "moves the message to \"$SYS/x\""),
-        (Publish, "(call $write RESPONSE_TOPIC '#') PASS", "its message is invalid"),
-        (Publish, r"(call $write CONTENT_TYPE '\00') PASS", "its message is invalid"),
+        (Publish, "(call $write TOPIC '$SYS/x') PASS", "may not move the message to \"$SYS/x\""),
+        (Publish, "(call $write RESPONSE_TOPIC '#') PASS", "the message is invalid"),
+        (Publish, r"(call $write CONTENT_TYPE '\00') PASS", "the message is invalid"),
         (Publish, "(call $append PROPERTIES 'name') PASS", "must have a value for each name"),
         (Publish, "(call $write PROPERTIES 'abcde') PASS", "the properties must be a list"),
-        (Publish, &huge, "its message is invalid"),
-        (Subscribe, "(call $write TOPIC '#/a') PASS", "its topic filter \"#/a\" is invalid"),
-        (Unsubscribe, "(call $write TOPIC '') PASS", "its topic filter \"\" is invalid"),
-        (Subscribe, "(call $set_number QOS 3L) PASS", "its QoS must be 0, 1 or 2"),
+        (Publish, &huge, "the message is invalid"),
+        (Subscribe, "(call $write TOPIC '#/a') PASS", "the topic filter \"#/a\" is invalid"),
+        (Unsubscribe, "(call $write TOPIC '') PASS", "the topic filter \"\" is invalid"),
+        (Subscribe, "(call $set_number QOS 3L) PASS", "the QoS must be 0, 1 or 2"),
         (Authenticate, r"(call $write USERNAME '\ff') ALLOW", "the username must be UTF-8"),
         (Authenticate, "(call $write GROUPS 'admins') ALLOW", "the groups must be a list"),
-        (Authenticate, &long_state, "its state must have at most 60000 bytes"),
+        (Authenticate, &long_state, "the state must be at most 60000 bytes"),
     ] {
         assert_has(&answer(hook, body, "").expect_err(body), said);
     }

@@ -1,4 +1,4 @@
-//! Fuel, slices, memory and the stack.
+//! Tests of fuel, resumable calls, and memory and stack limits.
 
 use broker_extension::Hook::Publish;
 use broker_extension::{Answer, Field, Step};
@@ -86,7 +86,7 @@ fn memory_grows_to_its_limit_and_no_further() {
     assert_eq!(bench.call(&mut event(Publish)).answer, Ok(Answer::Pass));
     assert_has(
         bench.call(&mut event(Publish)).answer.unwrap_err().reveal(),
-        "more than its 128 KiB of memory",
+        "exceeded its 128 KiB of memory",
     );
     assert_eq!(bench.guest.memory_bytes(), 128 << 10);
 }
@@ -110,12 +110,15 @@ fn a_growth_that_outlasts_its_slice_happens_once() {
 #[test]
 fn traps_and_endless_recursions_are_confined_to_their_call() {
     for body in ["unreachable", "(i32.div_u 1 (local.get $i))", "(i32.load 65533)"] {
-        assert_has(&answer(Publish, body, "").expect_err(body), "publish failed: it trapped: ");
+        assert_has(
+            &answer(Publish, body, "").expect_err(body),
+            "publish failed: the module trapped: ",
+        );
     }
     for locals in [0, 2_000] {
         let deeper = format!("(func $deeper (local {}) (call $deeper))", "i64 ".repeat(locals));
         let module = Module::new().with(&deeper).hook("publish", "(call $deeper) PASS");
         let ending = Bench::new(&module.bytes(), "").call(&mut event(Publish));
-        assert_has(ending.answer.unwrap_err().reveal(), "look for an endless recursion");
+        assert_has(ending.answer.unwrap_err().reveal(), "check for infinite recursion");
     }
 }

@@ -1,4 +1,4 @@
-//! Real modules on the real host, without a broker.
+//! Tests that run real modules on the real host, without a broker.
 
 mod answers;
 mod fuel;

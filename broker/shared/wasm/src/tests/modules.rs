@@ -1,4 +1,4 @@
-//! Which modules load and start, and what the others are told.
+//! Tests of module loading and startup, and their errors.
 
 use std::collections::BTreeMap;
 
@@ -51,9 +51,9 @@ fn a_module_of_up_to_16_mib_loads_with_all_its_hooks() {
 fn a_file_that_is_no_extension_is_refused_with_what_to_change() {
     let wrong_hook = r#"(func (export "dunlin_timer") (param i32) (result i32) i32.const 0)"#;
     for (bytes, said) in [
-        (Vec::new(), "no WebAssembly module"),
-        (b"(module)".to_vec(), "not as text"),
-        (b"\x1f\x8b\x08".to_vec(), "unpacked"),
+        (Vec::new(), "not a WebAssembly module"),
+        (b"(module)".to_vec(), "in binary format"),
+        (b"\x1f\x8b\x08".to_vec(), "uncompressed"),
         (b"\0asm\x0d\0\x01\0".to_vec(), "is a component"),
         (b"\0asm".to_vec(), "is damaged"),
         (with("")[..30].to_vec(), "is damaged"),
@@ -65,8 +65,8 @@ fn a_file_that_is_no_extension_is_refused_with_what_to_change() {
         (with(r#"(func (export "_start"))"#), "is a command"),
         (module(&[MEMORY, HOOK]), "does not export dunlin_abi_1"),
         (module(&[MEMORY, HOOK, r#"(func (export "dunlin_abi_2"))"#]), "is for ABI version 2"),
-        (module(&[MEMORY, VERSION]), "exports no hook: give it one of start, connect"),
-        (with(r#"(func (export "dunlin_publsh"))"#), "dunlin_publsh is no hook"),
+        (module(&[MEMORY, VERSION]), "exports no hook: export at least one of start, connect"),
+        (with(r#"(func (export "dunlin_publsh"))"#), "dunlin_publsh is not a hook"),
         (module(&[VERSION, HOOK]), "must export its memory"),
         (module(&[VERSION, HOOK, r#"(func (export "memory"))"#]), "must export its memory"),
         (
@@ -77,12 +77,18 @@ fn a_file_that_is_no_extension_is_refused_with_what_to_change() {
         (with(r#"(func (export "_initialize") (param i32))"#), "that returns nothing"),
         (
             with(r#"(import "env" "system" (func))"#),
-            "imports env.system, which the broker does not have",
+            "imports env.system, which the broker does not provide",
         ),
         (with(r#"(import "dunlin" "a\nb" (func))"#), "imports dunlin.a b, which"),
         (with(r#"(import "env" "table" (table 1 funcref))"#), "imports env.table, which"),
-        (with(r#"(import "dunlin" "read" (func (param f32)))"#), "dunlin.read with other types"),
-        (with(r#"(import "dunlin" "read" (global i32))"#), "dunlin.read with other types"),
+        (
+            with(r#"(import "dunlin" "read" (func (param f32)))"#),
+            "dunlin.read with a signature that differs",
+        ),
+        (
+            with(r#"(import "dunlin" "read" (global i32))"#),
+            "dunlin.read with a signature that differs",
+        ),
     ] {
         assert_has(&load(&bytes).err().expect(said), said);
     }
@@ -93,10 +99,10 @@ fn a_module_that_does_not_fit_its_limits_gets_no_instance() {
     let large = module(&[r#"(memory (export "memory") 3)"#, VERSION, HOOK]);
     assert!(Bench::unstarted(&large, "limits.memory_bytes = 196608").is_ok());
     for (bytes, said) in [
-        (large, "starts with 192 KiB of memory: raise its limit"),
-        (with(r#"(data (i32.const 65535) "ab")"#), "can't be set up"),
-        (with("(table 100001 funcref)"), "can't be set up"),
-        (with(&"(table 1 funcref)".repeat(5)), "can't be set up"),
+        (large, "starts with 192 KiB of memory: raise its memory limit"),
+        (with(r#"(data (i32.const 65535) "ab")"#), "cannot instantiate the module"),
+        (with("(table 100001 funcref)"), "cannot instantiate the module"),
+        (with(&"(table 1 funcref)".repeat(5)), "cannot instantiate the module"),
     ] {
         assert_has(
             &Bench::unstarted(&bytes, "limits.memory_bytes = 131072").err().expect(said),
@@ -135,7 +141,7 @@ fn a_rehearsal_finds_a_start_that_no_broker_could_finish() {
     assert_eq!(run(&needs_unit, &spec).unwrap_err(), "start failed: set unit");
     let traps =
         Module::new().with(r#"(func (export "_initialize") unreachable)"#).hook("timer", "PASS");
-    assert_has(&run(&traps.bytes(), &spec).unwrap_err(), "start failed: it trapped");
+    assert_has(&run(&traps.bytes(), &spec).unwrap_err(), "start failed: the module trapped");
     let fetches = hook("start", "(call $http 'GET' 'https://login.example' '' '') FAIL");
     assert_eq!(run(&fetches, &spec), Ok(()));
     spec.settings.insert("unit".into(), "bar".into());

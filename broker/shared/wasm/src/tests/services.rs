@@ -1,4 +1,4 @@
-//! The limits of each service.
+//! Tests of the limits of each host service.
 
 use broker_extension::Hook::{self, Deliver, Publish, Start, Timer};
 use broker_extension::{Answer, Deed, Event, Field, Number};
@@ -52,42 +52,39 @@ fn each_service_gives_its_result_or_none_or_the_limit_that_it_has_met() {
         ("(call $retained 'config/a/b')".into(), "-2 the extension may not read"),
         (r"(call $retained '\ff')".into(), "-2 the topic must be UTF-8"),
         ("(call $random 0 4) (call $same 0 4 '????')".into(), "1"),
-        ("(call $random 0 13)".into(), "-2 the system gives no random bytes"),
+        ("(call $random 0 13)".into(), "-2 cannot get random bytes"),
         (attribute(4_031).repeat(2), "0"),
-        (attribute(4_032), "-2 a connection's attributes have at most 4 KiB"),
+        (attribute(4_032), "-2 a connection's attributes are limited to 4 KiB"),
         (attribute(4_000) + "(call $set_attribute 'b' 'c')", "-2 a connection's attributes"),
         (attribute(1) + "(call $set_attribute 'a' '') (call $attribute 'a')", "-1"),
-        ("(call $count '' 1L)".into(), "-2 the name of a metric has 1 to 64"),
-        ("(call $gauge 'a b' 1L)".into(), "-2 the name of a metric"),
-        (format!("(call $gauge '{}' 1L)", "n".repeat(65)), "-2 the name of a metric"),
+        ("(call $count '' 1L)".into(), "-2 a metric name must be 1 to 64"),
+        ("(call $gauge 'a b' 1L)".into(), "-2 a metric name"),
+        (format!("(call $gauge '{}' 1L)", "n".repeat(65)), "-2 a metric name"),
         (metrics.clone() + "(call $count '31' 1L)", "0"),
-        (metrics + "(call $count '32' 1L)", "-2 an extension has at most 32 metrics"),
-        (
-            format!("(call $store_set {} '' 0)", zeros(1_025)),
-            "-2 a key of the store has at most 1024",
-        ),
+        (metrics + "(call $count '32' 1L)", "-2 an extension can have at most 32 metrics"),
+        (format!("(call $store_set {} '' 0)", zeros(1_025)), "-2 a store key must be at most 1024"),
         (format!("(call $store_set 'k' {} 0)", zeros(1_871)), "0"),
         (format!("(call $store_set 'k' {} 0)", zeros(1_872)), "-2 the store is full"),
         ("(call $store_set 'k' 'v' 0) (call $store_delete 'k') (call $store_get 'k')".into(), "-1"),
         (
             "(call $store_set 'k' 'v' 0) (call $store_add 'k' 1L 0)".into(),
-            "-2 the key's value is no number",
+            "-2 the key's value is not an eight-byte integer",
         ),
-        ("(call $publish 'out/#' '' '' '' '' 0 0)".into(), "-2 its topic \"out/#\" is invalid"),
+        ("(call $publish 'out/#' '' '' '' '' 0 0)".into(), "-2 the topic \"out/#\" is invalid"),
         ("(call $publish 'out' '' '' '' '' 3 0)".into(), "-2 the QoS must be 0, 1 or 2"),
         ("(call $publish 'out' '' '' '' '' -1 0)".into(), "-2 the QoS must be 0, 1 or 2"),
         ("(call $publish 'out' '' 'x' '' '' 0 0)".into(), "-2 the properties must be a list"),
         (format!("(call $publish 'out' {} '' '' '' 0 0)", zeros(1 << 20)), "-2 "),
         (
             format!("(call $publish 'out' {} '' '' '' 0 0)", zeros(600_000)).repeat(3),
-            "-2 one call publishes",
+            "-2 a call can publish",
         ),
         (repeated(63, &format!("(drop {PUBLISH})")) + "(call $disconnect 'a')", "0"),
         (
             repeated(64, &format!("(drop {PUBLISH})")) + "(call $disconnect 'a')",
-            "-2 one call publishes",
+            "-2 a call can publish",
         ),
-        (format!("(call $disconnect {})", zeros(65_536)), "-2 a client identifier has at most"),
+        (format!("(call $disconnect {})", zeros(65_536)), "-2 a client ID must be at most"),
         (r"(call $disconnect '\ff')".into(), "-2 the client_id must be UTF-8"),
     ] {
         let answer = served(&text, ALL);
@@ -127,11 +124,11 @@ fn no_publish_can_feed_itself_and_a_call_without_a_connection_has_no_attributes(
         change(&mut cause);
         told(Bench::with(hook, &telling(text), ALL).call(&mut cause))
     };
-    assert_has(&tried(Deliver, PUBLISH, |_| {}), "the hook deliver can't publish");
+    assert_has(&tried(Deliver, PUBLISH, |_| {}), "the deliver hook cannot publish");
     assert_has(&tried(Start, PUBLISH, |_| {}), "use timer");
     assert_has(&tried(Start, "(call $disconnect 'a')", |_| {}), "use timer");
-    assert_has(&tried(Publish, PUBLISH, |it| it.author = Some("y".into())), "feed each other");
-    assert_has(&tried(Publish, PUBLISH, |it| it.hops = 3), "feed each other");
+    assert_has(&tried(Publish, PUBLISH, |it| it.author = Some("y".into())), "could cause a loop");
+    assert_has(&tried(Publish, PUBLISH, |it| it.hops = 3), "could cause a loop");
     assert_eq!(tried(Publish, PUBLISH, |it| it.hops = 2), "0");
     assert_has(
         &tried(Timer, "(call $set_attribute 'a' 'b')", |it| it.attributes = None),

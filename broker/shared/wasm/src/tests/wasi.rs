@@ -1,4 +1,4 @@
-//! What the runtimes of languages get, and what they say when they give up.
+//! Tests of WASI imports, and of abort messages from language runtimes.
 
 use broker_extension::Answer;
 use broker_extension::Hook::Publish;
@@ -63,18 +63,18 @@ fn the_last_words_of_a_runtime_are_in_the_failure_even_without_a_log() {
     for (body, said) in [
         (
             r"(call $print 2 'panic: nil map\0a\0agoroutine 1') (call $proc_exit 2) PASS",
-            "panic: nil map (it exited with code 2)",
+            "panic: nil map (the module exited with code 2)",
         ),
         (
             r"(call $print 1 'only output\0a') (call $proc_exit 0) PASS",
-            "failed: it exited with code 0",
+            "failed: the module exited with code 0",
         ),
         (
             "(call $print 2 'noise') (call $write REASON 'index 9') unreachable",
-            "failed: index 9 (it trapped",
+            "failed: index 9 (the module trapped",
         ),
-        (abort, "it aborted at f:12: no"),
-        ("(call $abort 0 -1 1 1) PASS", "it aborted at :1:"),
+        (abort, "aborted at f:12: no"),
+        ("(call $abort 0 -1 1 1) PASS", "aborted at :1:"),
     ] {
         let mut bench = bench(body, "");
         assert_has(bench.call(&mut event(Publish)).answer.unwrap_err().reveal(), said);

@@ -1,4 +1,4 @@
-//! Which HTTP requests leave, and which redirects are followed.
+//! Tests of the HTTP allowlist and redirect handling.
 
 use broker_extension::Hook::Publish;
 use broker_extension::{BODY_BYTES_MAX, Request, Response};
@@ -61,7 +61,7 @@ fn a_request_leaves_only_if_it_is_valid_and_its_server_is_listed() {
         ("'GET' 'https://login.example:8443' '' ''", "login.example:8443 is not listed"),
         ("'GET' 'https://sub.login.example' '' ''", "is not listed"),
         ("'GET' 'https://login.example.other.example' '' ''", "is not listed"),
-        ("'GET' 'https://login.example@other.example' '' ''", "hold no credentials"),
+        ("'GET' 'https://login.example@other.example' '' ''", "contain no credentials"),
         ("'GET' 'ftp://login.example:443' '' ''", "must begin with https://"),
         ("'GET' '/path' '' ''", "the URL is invalid"),
         (r"'GET' '\ff' '' ''", "the URL must be UTF-8"),
@@ -76,8 +76,8 @@ fn a_request_leaves_only_if_it_is_valid_and_its_server_is_listed() {
             "the header \"a\" is invalid",
         ),
         (r"'GET' 'https://login.example' '\01\00\00\00a' ''", "a value for each name"),
-        (&long_body, "1 MiB of body"),
-        (&long_head, "at most 16 KiB"),
+        (&long_body, "a 1 MiB body"),
+        (&long_head, "limited to 16 KiB"),
     ] {
         let answer = served(&format!("(call $http {arguments})"), KEYS);
         assert!(answer.starts_with("-2 ") && answer.contains(said), "{arguments}: {answer}");
@@ -126,5 +126,5 @@ fn a_guest_reads_the_headers_of_a_response_or_why_there_is_none() {
 #[test]
 fn a_call_makes_at_most_16_requests() {
     let (answer, requests) = exchange(&(repeated(17, &format!("(drop {POST})")) + "0"), &[]);
-    assert_eq!((&*answer, requests.len()), ("it made more than 16 HTTP requests", 16));
+    assert_eq!((&*answer, requests.len()), ("the call made more than 16 HTTP requests", 16));
 }

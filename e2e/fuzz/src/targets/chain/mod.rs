@@ -1,8 +1,9 @@
-//! Chains of certificates that webpki can't read, so that the own path validation decides.
+//! Fuzzes Dunlin's own path validation, which handles certificate chains that webpki can't parse.
 //!
-//! The input is a chain, with [`BETWEEN`] between its certificates. One byte stands for a certificate
-//! of `certificates.pem`, and anything longer is DER. The keys of that file are gone, so a chain may be
-//! accepted only if it has the signed bytes of a good certificate there, and of its intermediates.
+//! The input is a chain whose certificates are separated by [`BETWEEN`]. A single byte selects a
+//! certificate from `certificates.pem`; anything longer is DER. That file's private keys were
+//! discarded, so an accepted chain must contain the signed bytes of a valid certificate from it,
+//! and of its intermediates.
 
 use std::sync::LazyLock;
 

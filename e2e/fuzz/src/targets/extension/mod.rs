@@ -1,5 +1,6 @@
-//! The host's side of the ABI of extensions. No guest makes it panic, or gets a service without its
-//! grant. What a guest passes on is valid, a failed call leaves nothing, and all that is kept is bounded.
+//! Fuzzes the host side of the extension ABI. A guest must not cause a panic or use a service
+//! without a grant. Its output must be valid, a failed call must have no effect, and stored state
+//! must be bounded.
 //!
 //! An input that starts like a WebAssembly module is loaded and run. Any other is a script.
 

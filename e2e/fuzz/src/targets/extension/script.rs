@@ -1,15 +1,16 @@
-//! A guest that follows a script, so that a small change of the input is another use of the ABI.
+//! A scripted guest, so that a small mutation of the input exercises the ABI differently.
 //!
-//! The first line has the hook and the grants. Each further one is `[TIMES] IMPORT ARGUMENT…`,
-//! `return VERDICT`, `trap`, or `respond STATUS LOCATION BODY` for the next HTTP request.
+//! The first line specifies the hook and the grants. Each further line is `[TIMES] IMPORT
+//! ARGUMENT…`, `return VERDICT`, `trap`, or `respond STATUS LOCATION BODY` for the next HTTP
+//! request.
 //!
 //! | argument | meaning |
 //! |---|---|
-//! | `7`, `topic`, `qos`, `pass` | a number, or that of a name of the ABI |
+//! | `7`, `topic`, `qos`, `pass` | a number, or a named ABI constant |
 //! | `'text`, `&text` | the pointer and the length of the text; only its pointer |
-//! | `*7` | the pointer and the length of so many letters |
+//! | `*7` | the pointer and the length of that many letters |
 //!
-//! The script is also the start of the guest's memory. A line's `%` is another letter each time.
+//! The script is also the start of the guest's memory. `%` is a different letter on each repeat.
 
 use broker_config::ExtensionGrants;
 use broker_extension::abi::{ARGUMENTS_MAX, ERROR, IMPORTS, Import, Verdict};

@@ -1,4 +1,4 @@
-//! Scripts and modules to begin with.
+//! The seed corpus of scripts and modules.
 
 use super::ALL_GRANTS;
 

@@ -1,4 +1,4 @@
-//! An engine with the simplest driver.
+//! A minimal driver for the fuzzed engine.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;

@@ -1,8 +1,7 @@
-//! An engine fed with arbitrary packets of several clients, arbitrary answers of its driver, and
-//! time: it answers in well formed packets, holds no more than its limits, and nothing is left when
-//! everybody is gone.
+//! Fuzzes the engine with packets from several clients, driver responses and clock ticks. It must
+//! send well-formed packets, respect its limits, and leak no state once all clients have left.
 //!
-//! The input is a script: an operation, a client, a length, and as many bytes.
+//! The input is a script: an operation, a client, a length, and that many bytes.
 
 mod driver;
 

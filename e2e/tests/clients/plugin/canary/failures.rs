@@ -1,4 +1,4 @@
-//! Real servers, and the objects that fail with marked data.
+//! Real servers, and resources that are set up to fail while handling canary data.
 
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -39,7 +39,7 @@ const ACTIONS: &[(&str, &str)] = &[
     ("sink: {name: web, path: '/400/${v}'}", "answered 400"),
     ("sink: {name: web, path: '/500/${v}'}", "answered 500"),
     ("sink: {name: web, path: '/503/${v}'}", "answered 503"),
-    ("republish: {topic: '${wild}'}", "the topic would hold"),
+    ("republish: {topic: '${wild}'}", "the topic would contain"),
     ("republish: {topic: schema/0, payload: '${payload}'}", "* is not allowed"),
     ("republish: {topic: extension/0, payload: '${v}'}", "extension extension-0"),
 ];
@@ -49,7 +49,7 @@ const EXPRESSIONS: &[(&str, &str)] = &[
     ("jq('error(.v)', payload)", "raised an error"),
     ("regex_match('a', payload.wild)", "not valid"),
     ("schema_decode('schema-0', payload)", "* is not allowed"),
-    ("schema_encode('schema-3', json_decode(payload))", "* is no field"),
+    ("schema_encode('schema-3', json_decode(payload))", "* is not a field"),
 ];
 const SCHEMAS: &[(&str, &str)] = &[
     (
@@ -75,7 +75,10 @@ const SCHEMAS: &[(&str, &str)] = &[
 const HOOKS: &[(&str, &str)] = &[
     ("(call $log 3 '{PAYLOAD}') (call $write REASON '{PAYLOAD}') REFUSE", "\"refusals\":2"),
     ("(call $write REASON '{PAYLOAD}') FAIL", "publish failed"),
-    ("(call $write REASON (call $result (call $secret 'password'))) unreachable", "it trapped"),
+    (
+        "(call $write REASON (call $result (call $secret 'password'))) unreachable",
+        "the module trapped",
+    ),
     ("(call $write TOPIC '{PAYLOAD}') PASS", "is invalid"),
     ("(call $retained '{PAYLOAD}') (call $publish '{PAYLOAD}' '' '' '' '' 0 0) FAIL", "no reason"),
 ];

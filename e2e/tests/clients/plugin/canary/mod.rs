@@ -1,4 +1,5 @@
-//! Sends marked payloads and secrets through failures, and searches everything that must not show them.
+//! Leak test: sends canary payloads and secrets through failure paths, and searches every output
+//! that must not contain them.
 
 mod failures;
 

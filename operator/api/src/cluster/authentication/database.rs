@@ -1,4 +1,4 @@
-//! Sources that hold password hashes. Pure.
+//! Settings of the SQL and Redis identity providers. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,28 +21,28 @@ pub struct SqlSource {
     /// is optional.
     pub credentials_secret_ref: SecretName,
     /// Selects a user's `password_hash`, and optionally `groups`, quotas and an expiry. `$1`
-    /// (MySQL: `?`) is the user name.
+    /// (MySQL: `?`) is the username.
     #[schemars(schema_with = "schema::text::<4096>")]
     pub query: String,
-    /// For mosquitto-go-auth: whether the first row of `query` counts alone.
+    /// For mosquitto-go-auth: whether only the first row of `query` is used.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub first_row: bool,
     /// For mosquitto-go-auth: selects a count. A user with a count above 0 may use every topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<4096>")]
     pub superuser_query: Option<String>,
-    /// For mosquitto-go-auth: selects topic filters by user name and access.
+    /// For mosquitto-go-auth: selects topic filters by username and access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<4096>")]
     pub acl_query: Option<String>,
-    /// For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written.
+    /// For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes.
     #[serde(default)]
     pub salt_encoding: SaltEncoding,
-    /// How many connections each broker opens; default: 4.
+    /// Maximum connections per broker; default: 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub connections_max: Option<u16>,
-    /// TLS towards the server. It is on by default.
+    /// TLS settings. TLS is enabled by default.
     #[serde(default)]
     pub tls: RemoteTls,
 }
@@ -51,31 +51,31 @@ pub struct SqlSource {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 #[schemars(extend("x-kubernetes-validations" = [
     {"rule": "!has(self.key) || self.key.contains('{username}')",
-     "message": "key must use the user name: write {username} for it"},
+     "message": "key must contain the {username} placeholder"},
     {"rule": "!(has(self.cluster) && self.cluster) || !has(self.sentinel) && (!has(self.database) || self.database == 0)",
-     "message": "a Redis Cluster takes no sentinel, and only database 0"},
+     "message": "a Redis Cluster supports no sentinel, and only database 0"},
     {"rule": "has(self.cluster) && self.cluster || has(self.sentinel) || !self.address.contains(',')",
      "message": "several addresses need cluster or sentinel"},
 ]))]
 #[serde(rename_all = "camelCase")]
 pub struct RedisSource {
-    /// `host` or `host:port`. With `cluster` or `sentinel`, several with commas between them.
+    /// `host` or `host:port`. With `cluster` or `sentinel`, a comma-separated list.
     #[schemars(schema_with = "schema::addresses")]
     pub address: String,
-    /// Whether the addresses are those of nodes of a Redis Cluster.
+    /// Whether `address` lists Redis Cluster nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// With this, the addresses are those of Sentinels.
+    /// Enables Redis Sentinel; `address` then lists the Sentinels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sentinel: Option<RedisSentinel>,
-    /// The number of the database.
+    /// The database number.
     #[serde(default)]
     #[schemars(range(min = 0, max = 65_535))]
     pub database: u16,
     /// A Secret with the brokers' `password`, and optionally their `username`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret_ref: Option<SecretName>,
-    /// A user's key; default: `mqtt_user:{username}`, or `{username}` in the layout GoAuth.
+    /// The key template; default: `mqtt_user:{username}`, or `{username}` in the GoAuth layout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schema::text::<256>")]
     pub key: Option<String>,
@@ -88,14 +88,14 @@ pub struct RedisSource {
     /// For mosquitto-go-auth: whether the sets `KEY:racls`, `common:racls` and the like are read.
     #[serde(default)]
     pub acls: bool,
-    /// For mosquitto-go-auth: how the salt of a `PBKDF2$` hash is written.
+    /// For mosquitto-go-auth: the salt encoding of `PBKDF2$` hashes.
     #[serde(default)]
     pub salt_encoding: SaltEncoding,
-    /// How many connections each broker opens; default: 4.
+    /// Maximum connections per broker; default: 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
     pub connections_max: Option<u16>,
-    /// TLS towards the server. It is on by default.
+    /// TLS settings. TLS is enabled by default.
     #[serde(default)]
     pub tls: RemoteTls,
 }
@@ -106,16 +106,16 @@ pub enum RedisLayout {
     /// A Redis hash with the fields `password_hash`, `groups` and so on.
     #[default]
     Hash,
-    /// A string that is the password hash.
+    /// A string that contains the password hash.
     GoAuth,
 }
 
-/// How mosquitto-go-auth wrote the salt of a `PBKDF2$` hash.
+/// The salt encoding of mosquitto-go-auth's `PBKDF2$` hashes.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SaltEncoding {
-    /// In base 64.
+    /// Base64.
     #[default]
     Base64,
-    /// As text.
+    /// UTF-8 text.
     Utf8,
 }

@@ -1,4 +1,4 @@
-//! `spec.authentication`: the sources of identity. Pure.
+//! `spec.authentication`: external identity providers. Pure.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ pub use web::{HttpHeader, HttpRequest, HttpResponse, HttpSource, JwtSource, Toke
 
 pub use crate::released::{CertificateSource, IdentitySource};
 
-/// The part of a certificate that is the user name.
+/// The certificate field used as the username.
 #[derive(Serialize, Deserialize, JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UsernameFrom {
     /// The common name of the subject.

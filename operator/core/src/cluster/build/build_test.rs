@@ -1,4 +1,4 @@
-//! Tests of the objects that are built: YAML, through the real validation, to the whole object.
+//! Tests of the Kubernetes objects built from validated YAML specs.
 
 use serde::Serialize;
 use serde_json::json;
@@ -179,7 +179,10 @@ fn a_pod_template_must_not_hide_the_brokers() {
     assert!(problems[0].message.contains("must not set app.kubernetes.io/instance"));
     let overlay = "{spec: {containers: {}}}";
     let problems = pod_template::check_overlay(&serde_yaml::from_str(overlay).unwrap());
-    assert!(problems[0].message.contains("podTemplate is no pod template"), "{problems:?}");
+    assert!(
+        problems[0].message.contains("podTemplate is not a valid pod template"),
+        "{problems:?}"
+    );
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! The ConfigMap with the brokers' configuration and what they trust: nothing in it is secret.
-//! Pure.
+//! The ConfigMap with the broker configuration and trust anchors. It contains no secrets. Pure.
 
 use std::collections::BTreeMap;
 
@@ -8,27 +7,27 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use super::{BuildFacts, metadata};
 use crate::cluster::ValidatedCluster;
 
-/// Certificates that sides of a cluster trust, PEM. Brokers are given those of [`super`]'s volume
-/// only; all are kept, so that certificates are recognised while the authority's keys are broken.
+/// A cluster's CA certificates in PEM. Brokers mount only those in [`super`]'s volume. All are
+/// stored, so that certificates can be verified while the CA keys are unusable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrustAnchors {
-    /// The root: what devices trust.
+    /// The root CA, which devices trust.
     pub root: String,
-    /// The client intermediate: what brokers trust of MQTT clients.
+    /// The intermediate CA for MQTT client certificates.
     pub client: String,
-    /// The admin intermediate: what brokers trust of callers of the admin API.
+    /// The intermediate CA for admin API client certificates.
     pub admin: String,
-    /// The peer intermediate: what brokers trust of each other.
+    /// The intermediate CA for peer certificates.
     pub peer: String,
-    /// The server intermediate: what stands between the root and the certificate shown to devices.
+    /// The intermediate CA for server certificates.
     pub server: String,
-    /// The whole authority without its keys, where the others don't say all: during a rotation,
-    /// when each of them is a bundle, and below an intermediate of the user.
+    /// The full CA state without keys, if the other fields are insufficient: during a rotation,
+    /// when each is a bundle, and under a user-provided intermediate.
     pub record: Option<String>,
 }
 
 impl TrustAnchors {
-    /// Those that the ConfigMap of a cluster holds; `None` when one is missing.
+    /// Reads the trust anchors from a cluster's ConfigMap; `None` if any is missing.
     #[must_use]
     pub fn of(config_map: &ConfigMap) -> Option<Self> {
         let entry = |name: &str| config_map.data.as_ref()?.get(name).cloned();

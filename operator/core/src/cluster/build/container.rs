@@ -1,4 +1,4 @@
-//! The broker's container: command, probes and what it may not do. Pure.
+//! The broker container: command, probes and security context. Pure.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
 
 /// The name of the container in a broker's pod.
 pub(super) const CONTAINER_NAME: &str = "broker";
-/// The name of the volume with state.
+/// The name of the data volume.
 pub(super) const DATA_VOLUME: &str = "data";
 /// The name of the volume with configuration, certificates and trust.
 pub(super) const SETTINGS_VOLUME: &str = "settings";

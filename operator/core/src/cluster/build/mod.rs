@@ -1,7 +1,7 @@
-//! The Kubernetes objects of a cluster. Pure.
+//! Builds the Kubernetes objects of a cluster. Pure.
 //!
-//! Secrets are not among them: they hold keys, which the certificate plan makes; their names stand
-//! in [`super::ClusterNames`].
+//! Secrets are excluded, because the certificate plan generates their keys. [`super::ClusterNames`]
+//! has their names.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
@@ -32,45 +32,45 @@ pub use peer_discovery::{PeerDiscoveryRights, has_token};
 pub use requests::has_default_requests;
 pub(crate) use security::pod_security;
 
-/// What the objects depend on beside the cluster itself.
+/// The inputs for the objects, other than the validated spec.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BuildFacts {
-    /// How many brokers there shall be now; the membership planner decides when it changes.
+    /// The current replica count. The membership planner decides when it changes.
     pub replicas: u16,
     /// The brokers' configuration file.
     pub configuration: Configuration,
     /// The certificates that brokers and devices trust.
     pub trust: TrustAnchors,
-    /// The spec that all this is built from, as [`super::accepted::record`] gives it.
+    /// The accepted spec, as serialised by [`super::accepted::record`].
     pub accepted: String,
-    /// The volume size in the StatefulSet that is there; its volume templates can't change.
+    /// The volume size in the existing StatefulSet, whose claim templates are immutable.
     pub existing_volume_size: Option<String>,
-    /// What [`has_default_requests`] says of the StatefulSet that is there.
+    /// The result of [`has_default_requests`] for the existing StatefulSet.
     pub has_default_requests: bool,
 }
 
-/// All objects of a cluster beside its Secrets, in no order.
+/// All objects of a cluster except its Secrets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterResources {
-    /// The identity of the brokers' pods, without any right but the next.
+    /// The brokers' ServiceAccount. Its only permissions are those of `peer_discovery`.
     pub service_account: ServiceAccount,
-    /// What brokers may read of Kubernetes; `None` for nothing.
+    /// The RBAC objects for peer discovery; `None` if brokers need no API access.
     pub peer_discovery: Option<PeerDiscoveryRights>,
     /// Configuration and trust anchors.
     pub config_map: ConfigMap,
-    /// The Service by which brokers find each other.
+    /// The headless Service for peer discovery.
     pub headless_service: Service,
     /// A Service for each listener, and for an exposed console.
     pub listener_services: Vec<Service>,
-    /// Keeps a quorum while nodes are drained; `None` where there is none to keep.
+    /// Preserves the quorum during node drains; `None` for a single broker.
     pub pod_disruption_budget: Option<PodDisruptionBudget>,
-    /// Who may connect to the brokers.
+    /// Restricts ingress to the brokers.
     pub network_policy: NetworkPolicy,
     /// The brokers.
     pub stateful_set: StatefulSet,
 }
 
-/// Builds all objects of a cluster beside its Secrets.
+/// Builds all objects of a cluster except its Secrets.
 #[must_use]
 pub fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ClusterResources {
     ClusterResources {
@@ -90,7 +90,7 @@ pub fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ClusterResources
     }
 }
 
-/// The brokers' account has no token, unless their pods ask for one.
+/// The brokers' ServiceAccount, whose token is not mounted automatically.
 fn service_account(cluster: &ValidatedCluster) -> ServiceAccount {
     ServiceAccount {
         metadata: metadata(cluster, cluster.names.stateful_set()),
@@ -129,7 +129,7 @@ pub fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
     }
 }
 
-/// The reference by which an object belongs to its cluster.
+/// The owner reference to the cluster.
 #[must_use]
 pub fn owner_reference(cluster: &ValidatedCluster) -> OwnerReference {
     OwnerReference {

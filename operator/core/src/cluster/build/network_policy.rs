@@ -1,4 +1,4 @@
-//! The NetworkPolicy: who may connect to which port of a broker. Pure.
+//! The NetworkPolicy that restricts ingress to broker ports. Pure.
 
 use std::collections::BTreeMap;
 

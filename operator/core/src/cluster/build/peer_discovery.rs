@@ -1,5 +1,4 @@
-//! What brokers need that find each other by the API server: a token, and the one right that goes with
-//! it. Pure.
+//! The ServiceAccount token and RBAC objects for peer discovery through the API server. Pure.
 
 use k8s_openapi::api::core::v1::{
     ConfigMapProjection, KeyToPath, Pod, ProjectedVolumeSource, ServiceAccountTokenProjection,
@@ -13,24 +12,24 @@ use crate::cluster::ValidatedCluster;
 
 /// The name of the volume with the token.
 pub(super) const TOKEN_VOLUME: &str = "api-token";
-/// Where a program in a pod looks for a token, and for the API server's authority; the brokers'
-/// configuration names it.
+/// The standard directory for a pod's token and the API server's CA. The broker configuration
+/// refers to it.
 pub(in crate::cluster) const TOKEN_FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// Token and trust are readable by the broker's group and nobody else.
+/// Only the broker's group can read the token and the CA.
 const FILE_MODE: i32 = 0o440;
-/// How long a token holds; the kubelet writes the next one in time.
+/// The token's lifetime. The kubelet renews it before it expires.
 const TOKEN_SECONDS: i64 = 3_607;
 
-/// The right to read where the brokers are.
+/// The RBAC objects that let brokers read EndpointSlices.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerDiscoveryRights {
-    /// What may be read.
+    /// The Role that grants read access.
     pub role: Role,
-    /// That the brokers' ServiceAccount may.
+    /// Binds the Role to the brokers' ServiceAccount.
     pub binding: RoleBinding,
 }
 
-/// `None` where brokers do not ask the API server.
+/// `None` unless brokers discover peers through the API server.
 pub(super) fn build(cluster: &ValidatedCluster) -> Option<PeerDiscoveryRights> {
     if cluster.discovery != Discovery::Kubernetes {
         return None;
@@ -38,7 +37,7 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Option<PeerDiscoveryRights> {
     let name = cluster.names.peer_discovery_role();
     let role = Role {
         metadata: metadata(cluster, name.clone()),
-        // By name is not possible: Kubernetes makes the names up.
+        // `resourceNames` cannot be used, because Kubernetes generates the names.
         rules: Some(vec![PolicyRule {
             api_groups: Some(vec!["discovery.k8s.io".into()]),
             resources: Some(vec!["endpointslices".into()]),
@@ -63,14 +62,14 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Option<PeerDiscoveryRights> {
     Some(PeerDiscoveryRights { role, binding })
 }
 
-/// Whether a pod asks the API server where the others are: it needs the right until it is gone.
+/// Whether a pod uses API server discovery, and so needs the Role until it is deleted.
 #[must_use]
 pub fn has_token(pod: &Pod) -> bool {
     let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_ref());
     volumes.into_iter().flatten().any(|volume| volume.name == TOKEN_VOLUME)
 }
 
-/// The token, for the broker's container alone: what `podTemplate` puts beside it has none.
+/// The token volume. Only the broker container mounts it, not sidecars from `podTemplate`.
 pub(super) fn token_volume(cluster: &ValidatedCluster) -> Option<Volume> {
     if cluster.discovery != Discovery::Kubernetes {
         return None;
@@ -84,7 +83,7 @@ pub(super) fn token_volume(cluster: &ValidatedCluster) -> Option<Volume> {
         ..VolumeProjection::default()
     };
     let trust = VolumeProjection {
-        // Kubernetes puts it into each namespace.
+        // Kubernetes creates this ConfigMap in every namespace.
         config_map: Some(ConfigMapProjection {
             name: "kube-root-ca.crt".into(),
             items: Some(vec![KeyToPath {

@@ -1,4 +1,4 @@
-//! What `spec.podTemplate` may hold, and how it is merged over the template that is built. Pure.
+//! Validates `spec.podTemplate` and merges it into the generated pod template. Pure.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::{Map, Value};
@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use crate::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, NAME_LABEL};
 use crate::cluster::{Problem, ProblemReason};
 
-/// What the operator's own labels and annotations begin with.
+/// The prefix of the operator's labels and annotations.
 const OWN_PREFIX: &str = "mqtt.dunlin.io/";
 
 /// Checks that an overlay is part of a pod template.
@@ -19,7 +19,9 @@ pub fn check_overlay(overlay: &Map<String, Value>) -> Vec<Problem> {
     let overlay = Value::Object(overlay.clone());
     let template: PodTemplateSpec = match serde_json::from_value(completed(overlay.clone())) {
         Ok(template) => template,
-        Err(error) => return vec![problem(format!("podTemplate is no pod template: {error}"))],
+        Err(error) => {
+            return vec![problem(format!("podTemplate is not a valid pod template: {error}"))];
+        }
     };
     let known = serde_json::to_value(&template).unwrap_or_default();
     let mut unknown = Vec::new();
@@ -33,7 +35,7 @@ pub fn check_overlay(overlay: &Map<String, Value>) -> Vec<Problem> {
     problems
 }
 
-/// Labels and annotations that the operator finds brokers by and keeps its own notes in.
+/// Reports labels and annotations that are reserved for the operator.
 fn taken_keys(overlay: &Value) -> Vec<String> {
     let mut messages = Vec::new();
     for field in ["labels", "annotations"] {
@@ -43,8 +45,8 @@ fn taken_keys(overlay: &Value) -> Vec<String> {
             let is_own = key.starts_with(OWN_PREFIX);
             if (is_selector && field == "labels") || is_own {
                 messages.push(format!(
-                    "podTemplate.metadata.{field} must not set {key}, by which the operator knows \
-                     brokers: remove it"
+                    "podTemplate.metadata.{field} must not set {key}, which the operator uses to \
+                     identify brokers: remove it"
                 ));
             }
         }
@@ -52,7 +54,7 @@ fn taken_keys(overlay: &Value) -> Vec<String> {
     messages
 }
 
-/// What would take away, rather than add to, what the operator needs in a pod.
+/// Reports values that would remove required parts of the pod.
 fn emptied(overlay: &Value) -> Vec<String> {
     let paths =
         ["/metadata", "/metadata/labels", "/metadata/annotations", "/spec", "/spec/containers"];
@@ -61,7 +63,8 @@ fn emptied(overlay: &Value) -> Vec<String> {
         if overlay.pointer(path).is_some_and(Value::is_null) {
             let path = path.replace('/', ".");
             messages.push(format!(
-                "podTemplate{path} must not be null, which would remove what brokers need: leave it out"
+                "podTemplate{path} must not be null, which would remove settings that brokers \
+                 need: omit it"
             ));
         }
     }
@@ -69,14 +72,14 @@ fn emptied(overlay: &Value) -> Vec<String> {
     if containers.is_some_and(|all| merge_key(all) != Some("name")) {
         messages.push(
             "podTemplate.spec.containers must list containers that each have a name, or it would \
-             replace the broker: name them or leave it out"
+             replace the broker: name them or omit the field"
                 .to_owned(),
         );
     }
     messages
 }
 
-/// A pod template's spec needs containers, which an overlay may leave out.
+/// Adds `containers`, which a pod spec requires but an overlay may omit.
 fn completed(mut overlay: Value) -> Value {
     if let Some(spec) = overlay.get_mut("spec").and_then(Value::as_object_mut) {
         spec.entry("containers").or_insert_with(|| Value::Array(Vec::new()));

@@ -1,7 +1,7 @@
-//! The requests of a broker whose spec names none. Pure.
+//! Default resource requests for brokers. Pure.
 //!
-//! They are no default of the schema, which would apply to every stored cluster. A cluster that runs
-//! without them stays so: new requests would restart its brokers, and a full node or a quota might refuse them.
+//! They are not a CRD default, which would apply to every stored cluster. Existing clusters do not
+//! get them: new requests would restart the brokers, and a full node or a quota might reject them.
 
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
@@ -9,12 +9,12 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::container::CONTAINER_NAME;
 
-/// Marks a StatefulSet that was made with default requests.
+/// Marks a StatefulSet that was created with default requests.
 pub(super) const ANNOTATION: &str = "mqtt.dunlin.io/default-requests";
 const DEFAULTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
 
-/// Whether brokers get default requests, given the StatefulSet that is there. Without one, a
-/// broker's `pod` that it has left behind tells.
+/// Whether brokers get default requests, according to the existing StatefulSet or, without one, an
+/// orphaned broker `pod`.
 #[must_use]
 pub fn has_default_requests(existing: Option<&StatefulSet>, pod: Option<&Pod>) -> bool {
     if let Some(set) = existing {
@@ -28,7 +28,8 @@ pub fn has_default_requests(existing: Option<&StatefulSet>, pod: Option<&Pod>) -
     })
 }
 
-/// Requests each resource for which the user names no amount. Kubernetes takes a limit for the request.
+/// Adds a request for each resource with no request or limit. Kubernetes defaults a request to its
+/// limit.
 pub(super) fn fill_in(pod: &mut PodSpec) {
     // The containers' requests must not exceed those of the whole pod.
     if pod.resources.is_some() {

@@ -1,4 +1,4 @@
-//! The user that a cluster's pods run as. Pure.
+//! The pod security context of brokers and Jobs. Pure.
 
 use k8s_openapi::api::core::v1::{PodSecurityContext, SeccompProfile};
 

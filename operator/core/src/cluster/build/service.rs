@@ -1,4 +1,4 @@
-//! Services: one between the brokers, one in front of each listener and the console. Pure.
+//! The headless peer Service, and the Services for listeners and the console. Pure.
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -8,8 +8,8 @@ use super::metadata;
 use crate::cluster::names::{ADMIN_PORT, PEER_PORT};
 use crate::cluster::{ValidatedCluster, console};
 
-/// The headless Service: it names brokers before they are ready, as they become ready only once
-/// they have found each other.
+/// The headless Service. It publishes unready brokers, which must discover each other to become
+/// ready.
 pub(super) fn build_headless(cluster: &ValidatedCluster) -> Service {
     Service {
         metadata: metadata(cluster, cluster.names.headless_service()),

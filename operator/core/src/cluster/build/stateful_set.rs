@@ -1,5 +1,4 @@
-//! The StatefulSet of a cluster: one name for life, pods replaced only by the rollout planner.
-//! Pure.
+//! A cluster's StatefulSet. Its name is fixed, and only the rollout planner replaces pods. Pure.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +24,11 @@ use super::{
 use crate::cluster::names::{CONFIG_DIGEST_ANNOTATION, REPLICAS_MAX, VERSION_ANNOTATION};
 use crate::cluster::{SecretFiles, ValidatedCluster};
 
-/// How long a broker has for moving its clients and handing leadership over.
+/// The time for a broker to drain its clients and transfer leadership.
 const TERMINATION_GRACE_SECONDS: i64 = 60;
-/// Files are readable by the broker's group and nobody else.
+/// Only the broker's group can read the files.
 const FILE_MODE: i32 = 0o440;
-/// The label that tells nodes apart.
+/// The topology key for nodes.
 const NODE_LABEL: &str = "kubernetes.io/hostname";
 
 pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> StatefulSet {
@@ -115,8 +114,8 @@ fn pod(cluster: &ValidatedCluster) -> PodSpec {
     }
 }
 
-/// Brokers prefer nodes of their own. The scheduler ignores both spread constraints for nodes
-/// without a zone, so those are not enough.
+/// Preferred anti-affinity between brokers. The spread constraints are not enough, because the
+/// scheduler ignores both for nodes without a zone.
 fn apart(cluster: &ValidatedCluster) -> Affinity {
     let pod_affinity_term = PodAffinityTerm {
         label_selector: Some(selector(cluster)),
@@ -141,10 +140,10 @@ fn spread(cluster: &ValidatedCluster, topology_key: &str) -> TopologySpreadConst
     }
 }
 
-/// Configuration, certificates and trust as one volume, so that they change together.
+/// One volume for configuration, certificates and trust anchors, so that they change together.
 ///
-/// It names the peer Secret of each ordinal that there can ever be: if it named the current ones,
-/// changing the number of brokers would restart them all.
+/// It lists the peer Secret of every possible ordinal. Otherwise scaling would change the pod
+/// template and restart all brokers.
 fn settings(cluster: &ValidatedCluster) -> Volume {
     let names = &cluster.names;
     let mut sources = vec![
@@ -164,7 +163,7 @@ fn settings(cluster: &ValidatedCluster) -> Volume {
         from_secret(names.peer_secret(ordinal), &folder, true, &["tls.crt", "tls.key", "ca.crt"])
     }));
     let of_sources = (!SecretFiles::of(cluster).is_empty()).then(|| names.copies_secret());
-    // The Secret of integrations is always named, so that the first sink restarts no broker.
+    // The integration Secret is always listed, so that adding the first sink restarts no broker.
     for name in of_sources.into_iter().chain([names.integration_secret()]) {
         let copies = SecretProjection { name, items: None, optional: Some(true) };
         sources.push(VolumeProjection { secret: Some(copies), ..VolumeProjection::default() });
@@ -205,8 +204,8 @@ fn item(key: &str, path: &str) -> KeyToPath {
     KeyToPath { key: key.to_owned(), path: path.to_owned(), mode: None }
 }
 
-/// The claim of a broker's volume, with the size that the StatefulSet was made with: a bigger one
-/// goes to the claims themselves.
+/// The volume claim template, with the StatefulSet's original size. Expansion is applied to the
+/// PVCs directly.
 fn volume_claim(cluster: &ValidatedCluster, facts: &BuildFacts) -> PersistentVolumeClaim {
     let size = facts.existing_volume_size.as_ref().unwrap_or(&cluster.storage.size);
     PersistentVolumeClaim {

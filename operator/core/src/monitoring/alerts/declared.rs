@@ -9,9 +9,9 @@ pub(super) fn schemas() -> [Alert; 2] {
             severity: WARNING,
             expression: "sum by (schema) (rate(mqtt_broker_schema_failed_total{$brokers}[5m])) > 0"
                 .into(),
-            // Longer than the range, so that a single failure wakes nobody.
+            // Longer than the range, so that a single failure does not fire the alert.
             pending_seconds: 10 * MINUTE,
-            summary: "Messages keep failing a schema.",
+            summary: "Messages keep failing schema validation.",
         },
         Alert {
             name: "MqttSchemaBroken",
@@ -58,7 +58,7 @@ pub(super) fn integrations() -> [Alert; 4] {
             severity: WARNING,
             expression: format!("min by (kind, name) ({}) == 0", series("up")),
             pending_seconds: 5 * MINUTE,
-            summary: "A rule, sink or bridge can't deliver, so its messages wait.",
+            summary: "A rule, sink or bridge cannot deliver, so its messages stay queued.",
         },
         Alert {
             name: "MqttIntegrationQueueFilling",
@@ -83,7 +83,7 @@ pub(super) fn integrations() -> [Alert; 4] {
             severity: WARNING,
             expression: format!("max by (kind, name) ({}) > 0", series("dead_letters")),
             pending_seconds: 5 * MINUTE,
-            summary: "A rule or bridge keeps refused messages until you replay or discard them.",
+            summary: "A rule or bridge has dead letters, which stay until you replay or discard them.",
         },
     ]
 }
@@ -101,26 +101,26 @@ pub(super) fn streams() -> [Alert; 6] {
             severity: WARNING,
             expression: format!("{} > 600", of_group("group_lag_seconds")),
             pending_seconds: 5 * MINUTE,
-            summary: "A group is more than 10 minutes behind its stream.",
+            summary: "A consumer group is more than 10 minutes behind its stream.",
         },
         Alert {
             name: "MqttStreamGroupGivingUp",
             severity: WARNING,
             expression: format!("delta({}[15m:1m]) > 0", of_group("group_given_up_total")),
             pending_seconds: MINUTE,
-            summary: "A group has given up on messages that no member acknowledged.",
+            summary: "A consumer group has given up on messages that no member acknowledged.",
         },
         Alert {
             name: "MqttStreamGroupOvertaken",
             severity: CRITICAL,
             expression: format!("delta({}[15m:1m]) > 0", of_group("group_missed_total")),
             pending_seconds: MINUTE,
-            summary: "Retention has removed messages before a group had them.",
+            summary: "Retention has removed messages before a consumer group read them.",
         },
         Alert {
             name: "MqttStreamRuleLagging",
             severity: WARNING,
-            // A rule that fills a table has a high lag too, but that falls.
+            // A backfilling rule also has a high lag, but a decreasing one.
             expression: format!("delta({of_rule}[10m:1m]) > 1000"),
             pending_seconds: 15 * MINUTE,
             summary: "A rule keeps falling further behind its stream.",
@@ -130,7 +130,7 @@ pub(super) fn streams() -> [Alert; 6] {
             severity: CRITICAL,
             expression: format!("delta({}[5m:1m]) > 0", of("stream", "refused_total")),
             pending_seconds: MINUTE,
-            summary: "A stream has no room, and refuses its publishers.",
+            summary: "A stream is full and rejects new messages.",
         },
         Alert {
             name: "MqttStreamDamaged",

@@ -16,10 +16,10 @@ const FULL_LIFETIME: u64 = 90 * DAY;
 
 /// Clients are affected, or will be soon.
 const CRITICAL: &str = "critical";
-/// Somebody has to act, but clients are served meanwhile.
+/// Action is required, but clients are still served.
 const WARNING: &str = "warning";
 
-/// The reasons of `Upgrading` for a rollout that continues only after a person has acted.
+/// The `Upgrading` reasons that require manual intervention.
 const HALTED: [HaltReason; 3] =
     [HaltReason::BrokerNotReady, HaltReason::ClientsRefused, HaltReason::VersionNotAvailable];
 
@@ -30,7 +30,7 @@ pub struct Subject<'a> {
     pub namespace: &'a str,
     /// Its name.
     pub name: &'a str,
-    /// Whether it has ever had a quorum. A cluster that is still being set up wakes nobody.
+    /// Whether it has ever had a quorum. This suppresses alerts during initial set-up.
     pub is_founded: bool,
     /// The lifetime of its brokers' certificates.
     pub leaf_lifetime: Duration,
@@ -117,7 +117,7 @@ pub fn of_operator(namespace: &str, runbook: &str) -> Value {
         severity: CRITICAL,
         expression: format!(r#"absent(mqtt_operator_leader{{namespace="{namespace}"}} == 1)"#),
         pending_seconds: 5 * MINUTE,
-        summary: "No operator leads, so rights are not updated and certificates are not renewed.",
+        summary: "No operator is the leader, so ACLs are not updated and certificates are not renewed.",
     };
     let about = format!("Namespace {namespace}");
     let rule = alert.rule(&about, json!({"namespace": namespace}), runbook);
@@ -128,13 +128,13 @@ fn consensus() -> [Alert; 4] {
     let members = r#"mqtt_broker_raft_members{$brokers,part="voter"}"#;
     // Without `vector(0)`, a cluster whose brokers are all gone would have no series and no alert.
     let voters = format!("(max({members}) or vector(0))");
-    // A voter counts if it has enough links for a majority. One that is cut off doesn't.
+    // A voter counts only if it has enough peer links for a quorum.
     let present = format!(
         r#"(count(max by (pod) (mqtt_broker_raft_role{{$brokers,role=~"leader|follower"}}) == 1
         and max by (pod) (mqtt_broker_peer_links{{$brokers,direction="dialled"}})
         >= floor(max by (pod) ({members}) / 2)) or vector(0))"#
     );
-    // The operator's view tells a broken scrape from a broken cluster.
+    // The operator's metrics distinguish a failed scrape from a failed cluster.
     let no_quorum = format!(
         r#"{present} <= {voters} / 2 unless on ()
         mqtt_operator_cluster_condition{{$cluster,condition="QuorumHealthy",status="True"}}
@@ -146,7 +146,7 @@ fn consensus() -> [Alert; 4] {
             severity: CRITICAL,
             expression: no_quorum.clone(),
             pending_seconds: MINUTE,
-            summary: "Most voters are down or cut off, so nothing can be committed.",
+            summary: "Most voters are down or partitioned, so nothing can be committed.",
         },
         Alert {
             name: "MqttNoLeader",
@@ -157,14 +157,14 @@ fn consensus() -> [Alert; 4] {
                 or mqtt_broker_raft_has_leader{{$brokers}}) == 0 unless ({no_quorum})"
             ),
             pending_seconds: MINUTE,
-            summary: "No broker leads although enough voters run, so nothing can be committed.",
+            summary: "There is no Raft leader although enough voters are up, so nothing can be committed.",
         },
         Alert {
             name: "MqttVoterMissing",
             severity: WARNING,
             expression: format!("{present} < clamp_min({voters}, 1) unless ({no_quorum})"),
             pending_seconds: 10 * MINUTE,
-            summary: "A voter is down, cut off or not scraped. The next loss may cost the quorum.",
+            summary: "A voter is down, partitioned or not scraped. Another failure may cost the quorum.",
         },
         Alert {
             name: "MqttLinkUnstable",
@@ -172,7 +172,7 @@ fn consensus() -> [Alert; 4] {
             // A rollout closes each of a broker's at most six links once.
             expression: "increase(mqtt_broker_peer_links_closed_total{$brokers}[5m]) > 10".into(),
             pending_seconds: 2 * MINUTE,
-            summary: "Links between brokers keep closing, so messages may not cross.",
+            summary: "Peer links keep closing, so messages may not reach other brokers.",
         },
     ]
 }
@@ -256,7 +256,7 @@ fn messages() -> [Alert; 2] {
         Alert {
             name: "MqttMessagesDropped",
             severity: WARNING,
-            // One drop of the first sort outlasts the pending time. The others must go on.
+            // A single drop in the first group fires the alert. Other drops must persist.
             expression: r#"sum by (reason) (
                 increase(mqtt_broker_messages_dropped_total{$brokers,
                     reason=~"queue_full|disk_full|forward_malformed"}[15m])
@@ -284,14 +284,14 @@ fn changes() -> [Alert; 2] {
         Alert {
             name: "MqttRightsNotEnforced",
             severity: CRITICAL,
-            // The reason is no label: each change of it would restart the pending time.
+            // The reason label is dropped, because each change would restart the pending time.
             expression: r#"max(mqtt_operator_cluster_condition{$cluster,condition="PolicyInSync",
                 status="False",reason!="NoBrokerServes"}
                 or (mqtt_broker_policy_behind{$brokers} == 1
                 and mqtt_broker_clients_connected{$brokers} > 0))"#
                 .into(),
             pending_seconds: 5 * MINUTE,
-            summary: "A broker serves clients without the newest users and rules.",
+            summary: "A broker serves clients without the latest users and ACLs.",
         },
         Alert {
             name: "MqttRolloutStopped",
@@ -302,7 +302,7 @@ fn changes() -> [Alert; 2] {
                 mqtt_operator_cluster_condition{{$cluster,condition="Reverted",status="True"}})"#
             ),
             pending_seconds: 5 * MINUTE,
-            summary: "A rollout has stopped or was reverted.",
+            summary: "A rollout has stopped or was rolled back.",
         },
     ]
 }
@@ -314,7 +314,7 @@ fn rotation() -> Alert {
         // The range bridges a restart of the operator, which would restart the pending time.
         expression: "max(max_over_time(mqtt_operator_rotation_waiting{$cluster}[5m])) > 0".into(),
         pending_seconds: HOUR,
-        summary: "A rotation of CAs waits for a broker or for you, so the old keys stay in use.",
+        summary: "A CA rotation is waiting for a broker or a manual step, so the old keys stay in use.",
     }
 }
 
@@ -325,7 +325,7 @@ fn backups() -> Alert {
         // The range bridges a restart of the operator, which would restart the pending time.
         expression: "max(max_over_time(mqtt_operator_failing_backups{$cluster}[5m])) > 0".into(),
         pending_seconds: HOUR,
-        summary: "A scheduled backup keeps failing, so a restore would lose more and more.",
+        summary: "A scheduled backup keeps failing, so the latest archive is increasingly out of date.",
     }
 }
 
@@ -333,12 +333,12 @@ fn sources() -> Alert {
     Alert {
         name: "MqttIdentitySourceDown",
         severity: CRITICAL,
-        // Only an answer closes a breaker, so an idle broker keeps it open.
+        // Only a response closes the circuit breaker, so it stays open on an idle broker.
         expression: "max by (source) (mqtt_broker_identity_breaker_open{$brokers} == 1
             and increase(mqtt_broker_identity_failures_total{$brokers}[5m]) > 0)"
             .into(),
         pending_seconds: 2 * MINUTE,
-        summary: "A source of identity keeps failing, so its users can't log in.",
+        summary: "An identity provider keeps failing, so its users cannot log in.",
     }
 }
 
@@ -352,14 +352,14 @@ fn revocation_checks() -> [Alert; 2] {
             severity: WARNING,
             expression: format!("{} unless {}", any("failing"), any("stale")),
             pending_seconds: 30 * MINUTE,
-            summary: "A revocation list or an OCSP response can't be refreshed.",
+            summary: "A CRL or an OCSP response cannot be refreshed.",
         },
         Alert {
             name: "MqttRevocationStale",
             severity: CRITICAL,
             expression: any("stale"),
             pending_seconds: 5 * MINUTE,
-            summary: "A revocation list or an OCSP staple is out of date or missing.",
+            summary: "A CRL or an OCSP staple is out of date or missing.",
         },
     ]
 }

@@ -1,4 +1,4 @@
-//! Chapters 3.1, 3.2 and 3.14: CONNECT, CONNACK, DISCONNECT; and 4.1, how long a session lives.
+//! Conformance with sections 3.1, 3.2, 3.14 (CONNECT, CONNACK, DISCONNECT) and 4.1 (sessions).
 
 use super::super::rig::*;
 use crate::codec::packet::*;

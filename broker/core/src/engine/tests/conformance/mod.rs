@@ -1,4 +1,4 @@
-//! Normative statements of MQTT that no other test shows; `docs/reference/conformance.md` lists them all.
+//! Normative MQTT statements that no other test covers. See `docs/reference/conformance.md`.
 
 mod connect;
 mod properties;

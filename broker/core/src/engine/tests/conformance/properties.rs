@@ -1,4 +1,4 @@
-//! Chapter 3.3.2.3 and others: which properties are passed on, and which are not sent unasked.
+//! Conformance with section 3.3.2.3 and others: forwarded and optional properties.
 
 use super::super::rig::*;
 use crate::codec::packet::*;

@@ -1,4 +1,4 @@
-//! Chapter 3.3: the flags of PUBLISH and what is retained; 4.6 and 4.7: order, and comparing topics.
+//! Conformance with sections 3.3 (PUBLISH flags, retain), 4.6 (ordering) and 4.7 (topics).
 
 use super::super::rig::*;
 use crate::codec::packet::*;

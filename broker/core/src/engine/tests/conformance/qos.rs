@@ -1,4 +1,4 @@
-//! Chapters 4.3, 4.4 and 4.9: acknowledgements, sending again, and the window.
+//! Conformance with sections 4.3, 4.4 and 4.9: acknowledgements, retries and flow control.
 
 use super::super::rig::*;
 use crate::codec::ReasonCode;

@@ -1,4 +1,4 @@
-//! Maximum Packet Size: what explains an answer must not make it longer than the client accepts.
+//! Tests that optional properties never push a response over the Maximum Packet Size.
 
 use broker_policy::AclType;
 

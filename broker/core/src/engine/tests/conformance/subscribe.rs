@@ -1,4 +1,4 @@
-//! Chapters 3.8 to 3.11: SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK.
+//! Conformance with sections 3.8 to 3.11: SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK.
 
 use broker_policy::AclType;
 

@@ -1,4 +1,4 @@
-//! What MQTT 3.1.1 asks where 5.0 asks it in other words, or not at all.
+//! Conformance with the MQTT 3.1.1 requirements that differ from MQTT 5.0.
 
 use super::super::rig::*;
 use crate::codec::packet::*;

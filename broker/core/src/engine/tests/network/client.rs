@@ -1,4 +1,4 @@
-//! A client as the specification wants it: its session, apart from any connection.
+//! A model of a conforming client, whose session state outlives its connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 

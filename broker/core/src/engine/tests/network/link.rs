@@ -1,4 +1,4 @@
-//! One Network Connection: bytes on their way, in both directions.
+//! A simulated network connection, with bytes in transit in both directions.
 
 use std::collections::VecDeque;
 

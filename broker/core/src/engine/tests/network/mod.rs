@@ -1,8 +1,8 @@
-//! Clients that do all that MQTT asks of them, and the engine, joined by a network that delays,
-//! breaks at any byte and forgets to say so, under virtual time.
+//! Simulates conforming clients and an engine under virtual time, on a network that delays data and
+//! breaks at any byte, sometimes silently.
 //!
-//! Each case follows from a number, which a failure prints. `DUNLIN_NETWORK_SEED=7` runs that one,
-//! `DUNLIN_NETWORK_CASES=10000` more of them.
+//! A failure prints its seed. `DUNLIN_NETWORK_SEED=7` runs one seed, and
+//! `DUNLIN_NETWORK_CASES=10000` sets the number of cases.
 
 mod client;
 mod link;

@@ -1,4 +1,4 @@
-//! The clients, the engine and the network between them, step by step.
+//! The simulation loop that steps the clients, the engine and the network.
 
 use std::collections::BTreeMap;
 

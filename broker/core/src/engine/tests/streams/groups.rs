@@ -1,4 +1,4 @@
-//! Groups as work queues.
+//! Tests consumer groups as work queues.
 
 use super::*;
 use crate::codec::ReasonCode;

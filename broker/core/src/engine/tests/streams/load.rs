@@ -1,4 +1,4 @@
-//! Many readers and slow ones leave room for everybody else.
+//! Tests that numerous or slow stream readers do not starve other clients.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Clients that read the stream `s`, which keeps `t/#`, `out/#` and `m/#`. Payloads are numbers.
+//! Stream reader tests. The stream `s` stores `t/#`, `out/#` and `m/#`; payloads are numbers.
 
 mod groups;
 mod load;

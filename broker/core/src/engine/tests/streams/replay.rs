@@ -1,4 +1,4 @@
-//! Starts, positions and refusals of single readers.
+//! Tests the start positions, progress and rejection of individual readers.
 
 use super::*;
 use crate::codec::UserProperties;

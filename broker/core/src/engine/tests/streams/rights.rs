@@ -1,4 +1,4 @@
-//! Rights, sources of identity and hooks decide about filters and about each message.
+//! Tests ACLs, identity providers and hooks on stream filters and messages.
 
 use broker_policy::Action;
 

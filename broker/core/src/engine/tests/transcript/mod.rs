@@ -1,12 +1,11 @@
-//! Golden transcripts: conversations of clients with the broker as text, `tests/transcripts/*.txt`,
-//! replayed against the engine under virtual time.
+//! Replays the golden transcripts in `tests/transcripts/*.txt` under virtual time.
 //!
-//! `name > PACKET …` is what a client sends, `name < PACKET …` what it gets, each with its bytes
-//! below; the first packet opens the connection, and CONNACK shows return codes of 3.1.1 as the
-//! reason codes that they stand for. `name lost`: the connection breaks.
-//! `advance 5s`: time passes; `+1.5s` says when within it the broker did something. `name closed`:
-//! the broker closes. What the broker does is written anew by `DUNLIN_TRANSCRIPTS=write`; whoever
-//! does so reads it against the specification.
+//! `name > PACKET …` is sent by a client and `name < PACKET …` is received, each with its bytes
+//! below. The first packet opens the connection. CONNACK shows 3.1.1 return codes as the equivalent
+//! reason codes. `name lost` breaks the connection; `name closed` means that the broker closed it.
+//! `advance 5s` advances the clock, and `+1.5s` times a broker action within that span.
+//! `DUNLIN_TRANSCRIPTS=write` regenerates the broker's lines; review them against the
+//! specification.
 
 mod run;
 mod script;

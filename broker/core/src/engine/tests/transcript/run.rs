@@ -1,4 +1,4 @@
-//! Replays the lines of a transcript that say what clients do, and writes it whole.
+//! Replays a transcript's client lines, and produces the complete transcript.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Reads what a client sends: a packet's name and fields, as `show` writes them, into bytes.
+//! Parses a client packet from the text format of `show`, and encodes it.
 
 use crate::codec::packet::*;
 use crate::codec::{ReasonCode, Sensitive, UserProperties, encode};

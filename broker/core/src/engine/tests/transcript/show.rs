@@ -1,4 +1,4 @@
-//! What the broker sends, as text: every field that is there.
+//! Formats the broker's packets as text, with every field that is present.
 
 use std::fmt::{Display, Write as _};
 

@@ -1,4 +1,4 @@
-//! The relay under virtual time, with answers that real brokers give only by chance.
+//! Relay tests under virtual time, with responses that are hard to provoke in real brokers.
 
 use broker_config::{BridgeSpec, BridgeTopic, Direction};
 use broker_core::codec::UserProperties;
@@ -158,8 +158,8 @@ fn a_refused_message_leaves_the_feed_only_when_its_dead_letter_is_stored() {
     });
 }
 
-/// Runs a far side that acknowledges the topics that it `takes`, and else closes or refuses. Gives what
-/// it took in so many steps.
+/// Simulates a remote broker that acknowledges topics matching `takes`, and otherwise disconnects
+/// or rejects. Returns the accepted topics.
 fn far_side(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) -> Vec<String> {
     let mut taken = Vec::new();
     for _ in 0..100 {

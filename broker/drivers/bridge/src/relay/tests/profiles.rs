@@ -1,4 +1,4 @@
-//! What the services forbid never reaches them.
+//! Tests that requests forbidden by a cloud profile are never sent.
 
 use broker_config::BridgeProfile::{AwsIotCore, AzureIotHub};
 use broker_config::BridgeWill;

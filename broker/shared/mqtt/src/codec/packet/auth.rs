@@ -66,7 +66,7 @@ impl<'a> Auth<'a> {
     /// Appends the packet.
     ///
     /// # Errors
-    /// [`EncodeError`], [`EncodeError::NotInVersion`] for 3.1.1 among them; `out` is then as before.
+    /// [`EncodeError`], such as [`EncodeError::NotInVersion`] in 3.1.1; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let packet = PacketType::Auth;
         if !version.is_v5() {

@@ -9,21 +9,21 @@ use crate::codec::{
 };
 use crate::types::{ProtocolVersion, QoS};
 
-/// CONNACK: the answer to CONNECT.
+/// CONNACK: the response to CONNECT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnAck<'a> {
-    /// Session Present; false whenever the reason code is a failure, and left out in 3.1.
+    /// Session Present; false if the reason code is a failure, and omitted in 3.1.
     pub session_present: bool,
     /// Connect Reason Code; translated from and to the return codes 0 to 5 in 3.1.1.
     pub reason_code: ReasonCode,
-    /// Properties; left out in 3.1.1.
+    /// Properties; omitted in 3.1.1.
     pub properties: ConnAckProperties<'a>,
 }
 
 /// Properties of CONNACK. Spec: MQTT 5.0 section 3.2.2.3.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnAckProperties<'a> {
-    /// Session Expiry Interval in seconds, when it differs from the client's wish.
+    /// Session Expiry Interval in seconds, if it differs from the requested one.
     pub session_expiry_seconds: Option<u32>,
     /// Receive Maximum, at least 1; absent means 65,535.
     pub receive_maximum: Option<u16>,
@@ -57,12 +57,11 @@ pub struct ConnAckProperties<'a> {
     pub authentication_method: Option<&'a str>,
     /// Authentication Data.
     pub authentication_data: Option<Sensitive<'a>>,
-    /// Order in which they are written; not part of the packet's meaning.
+    /// The encoding order, which has no semantic effect.
     pub order: PropertyOrder,
 }
 
-/// Order in which the properties of CONNACK are written: any is right, and some clients' tests
-/// compare bytes.
+/// The encoding order of CONNACK properties. Any is valid, but some client tests compare bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PropertyOrder {
     /// By identifier, as the specification lists them.
@@ -92,7 +91,7 @@ const ALLOWED: Allowed = Allowed::new(&[
 ]);
 
 impl<'a> ConnAck<'a> {
-    /// A refusal without properties.
+    /// A failure CONNACK without properties.
     #[must_use]
     pub fn refusal(reason_code: ReasonCode) -> Self {
         Self { reason_code, ..Self::default() }
@@ -122,7 +121,7 @@ impl<'a> ConnAck<'a> {
             }
         };
         if session_present && reason_code != ReasonCode::Success {
-            let problem = "session present is set in a refusal";
+            let problem = "session present is set with a failure code";
             return Err(DecodeError::Inconsistent { problem });
         }
         Ok(Self { session_present, reason_code, properties })
@@ -131,7 +130,7 @@ impl<'a> ConnAck<'a> {
     /// Appends the packet.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let first_byte = PacketType::ConnAck.first_byte();
         // A reserved byte in 3.1.
@@ -189,7 +188,7 @@ impl<'a> ConnAckProperties<'a> {
         Ok(all)
     }
 
-    /// The same as Mosquitto says it: in its order, and without what it leaves out.
+    /// Uses Mosquitto's property order, and drops the properties that it omits.
     #[must_use]
     pub fn as_mosquitto(self) -> Self {
         Self {
@@ -208,7 +207,7 @@ impl<'a> ConnAckProperties<'a> {
         let block = writer.begin_block();
         writer.u32_property(PropertyId::SessionExpiryInterval, self.session_expiry_seconds);
         writer.u16_property(PropertyId::ReceiveMaximum, self.receive_maximum);
-        // [MQTT-3.2.2-9] allows 0 and 1: QoS 2 is said by leaving it out.
+        // [MQTT-3.2.2-9] allows 0 and 1: omitting the property means QoS 2.
         let maximum_qos = self.maximum_qos.filter(|&qos| qos != QoS::ExactlyOnce);
         let is_one = maximum_qos.map(|qos| qos == QoS::AtLeastOnce);
         writer.bool_property(PropertyId::MaximumQoS, is_one);
@@ -233,7 +232,7 @@ impl<'a> ConnAckProperties<'a> {
         writer.end_block(block);
     }
 
-    /// What Mosquitto sends, in its order; behind it what it never does.
+    /// Writes Mosquitto's properties in its order, followed by the others.
     fn write_as_mosquitto(&self, writer: &mut Writer<'_>) {
         let block = writer.begin_block();
         writer.u16_property(PropertyId::ServerKeepAlive, self.server_keep_alive_seconds);

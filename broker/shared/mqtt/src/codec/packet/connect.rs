@@ -11,11 +11,10 @@ use crate::types::{ProtocolVersion, QoS};
 /// CONNECT: the first packet of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Connect<'a> {
-    /// The version that the client speaks, which all further packets follow.
+    /// The client's protocol version, used for all later packets.
     pub version: ProtocolVersion,
-    /// Whether the client says that it is a bridge, by the highest bit of the protocol level, as
-    /// Mosquitto's do. Its Subscriptions are then to have No Local and Retain As Published, which
-    /// 3.1 and 3.1.1 can't ask for.
+    /// Whether the top bit of the protocol level marks a Mosquitto-style bridge. Its Subscriptions
+    /// get No Local and Retain As Published, which 3.1 and 3.1.1 cannot request.
     pub is_bridge: bool,
     /// Clean Start; Clean Session in 3.1.1, where a `true` also means that the session ends with
     /// the connection.
@@ -24,8 +23,8 @@ pub struct Connect<'a> {
     pub keep_alive_seconds: u16,
     /// Properties; defaults in 3.1.1.
     pub properties: ConnectProperties<'a>,
-    /// Client Identifier; may be empty. (3.1.1 refuses an empty one without Clean Session with
-    /// return code 2: the caller's decision, [MQTT-3.1.3-8].)
+    /// Client Identifier; may be empty. In 3.1.1 the caller must reject an empty one without Clean
+    /// Session with return code 2 [MQTT-3.1.3-8].
     pub client_id: &'a str,
     /// Will Message.
     pub will: Option<Will<'a>>,
@@ -95,11 +94,11 @@ pub struct WillProperties<'a> {
 const PROTOCOL_NAME: &[u8] = b"MQTT";
 /// The Protocol Name of MQTT 3.1, protocol level 3.
 const PROTOCOL_NAME_V31: &[u8] = b"MQIsdp";
-/// What Mosquitto's bridges add to the protocol level of 3.1 and 3.1.1.
+/// The bit that Mosquitto's bridges set in the protocol level of 3.1 and 3.1.1.
 const BRIDGE: u8 = 0x80;
 
-/// The User Property with which a bridge asks for the cluster's random identity. CONNACK answers
-/// under the same name, in hexadecimal.
+/// The User Property with which a bridge requests the cluster's random ID. CONNACK returns it in
+/// hexadecimal under the same name.
 pub const SITE_PROPERTY: &str = "dunlin-site";
 
 const ALLOWED: Allowed = Allowed::new(&[
@@ -172,7 +171,7 @@ impl ConnectFlags {
     }
 }
 
-/// The version of a CONNECT that may be malformed further on, to choose the form of its refusal.
+/// The version of a possibly malformed CONNECT, used to encode the rejection.
 ///
 /// `None` when the protocol name or level cannot be read or the version is not supported.
 #[must_use]
@@ -184,7 +183,7 @@ pub fn connect_version(buf: &[u8]) -> Option<ProtocolVersion> {
     (first_byte == PacketType::Connect.first_byte()).then_some(version)
 }
 
-/// The version, and whether a bridge says so.
+/// Returns the version and the bridge flag.
 fn read_version(reader: &mut Reader<'_>) -> Result<(ProtocolVersion, bool), DecodeError> {
     let name = reader.binary("protocol name")?;
     if name != PROTOCOL_NAME && name != PROTOCOL_NAME_V31 {
@@ -230,7 +229,7 @@ impl<'a> Connect<'a> {
             true => Some(Will::decode(reader, flags, version, limits)?),
             false => None,
         };
-        // MQTT 3.1 section 3.1: the length of the packet counts for more than these flags.
+        // MQTT 3.1 section 3.1: the packet length takes precedence over these flags.
         let user_name = match flags.has(ConnectFlags::USER_NAME) {
             true if is_old && reader.is_empty() => None,
             true => Some(reader.text("user name")?),
@@ -258,7 +257,7 @@ impl<'a> Connect<'a> {
     /// Appends the packet in its own version.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut writer = Writer::new(out);
         writer.u8(PacketType::Connect.first_byte());

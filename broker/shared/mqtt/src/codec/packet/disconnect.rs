@@ -12,7 +12,7 @@ use crate::types::ProtocolVersion;
 /// DISCONNECT: the last packet on a connection. A server sends it in 5.0 only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Disconnect<'a> {
-    /// Disconnect Reason Code; `Success` is Normal disconnection, and all that 3.1.1 knows.
+    /// Disconnect Reason Code. `Success` is Normal disconnection, the only value in 3.1.1.
     pub reason_code: ReasonCode,
     /// Session Expiry Interval in seconds; only from a client [MQTT-3.14.2-2].
     pub session_expiry_seconds: Option<u32>,
@@ -43,7 +43,7 @@ impl<'a> Disconnect<'a> {
     ) -> Result<Self, DecodeError> {
         let packet = context.packet;
         let mut disconnect = Self::default();
-        // A remaining length of 0 means normal disconnection, one of 1 no properties.
+        // Remaining Length 0 means normal disconnection; 1 means no properties.
         if !context.version.is_v5() || reader.is_empty() {
             return Ok(disconnect);
         }
@@ -79,10 +79,10 @@ impl<'a> Disconnect<'a> {
         Err(DecodeError::NotAllowed { problem })
     }
 
-    /// Appends the packet; in 3.1.1, where only clients send it, its bare form.
+    /// Appends the packet. In 3.1.1, where only clients send it, it has no body.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let first_byte = PacketType::Disconnect.first_byte();
         if !version.is_v5() || *self == Self::default() {

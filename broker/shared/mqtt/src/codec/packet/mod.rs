@@ -1,7 +1,7 @@
-//! One struct per Control Packet, serving 3.1.1 and 5.0 alike. Pure.
+//! One struct per Control Packet, shared by 3.1.1 and 5.0. Pure.
 //!
-//! Every packet is `Copy` and borrows its text and bytes. Fields that 3.1.1 lacks hold their 5.0
-//! default after decoding a 3.1.1 packet, and are left out when encoding one.
+//! Every packet is `Copy` and borrows its strings and bytes. In 3.1.1, fields specific to 5.0
+//! decode to their defaults and are omitted when encoding.
 
 mod auth;
 mod connack;
@@ -93,7 +93,7 @@ impl<'p> Packet<'p> {
         }
     }
 
-    /// The packet with this Reason String, where its type has one; else as it is.
+    /// Sets the Reason String, if the packet type has one.
     #[must_use]
     pub fn with_reason_string<'a>(self, text: &'a str) -> Packet<'a>
     where
@@ -119,7 +119,7 @@ impl<'p> Packet<'p> {
     /// Appends the packet to `out`. See [`super::encode`].
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         match self {
             Self::Connect(packet) => packet.encode(out),
@@ -146,7 +146,7 @@ impl<'p> Packet<'p> {
     }
 }
 
-/// What a packet's decoder needs to know besides the body.
+/// The context for decoding a packet body.
 #[derive(Debug, Clone, Copy)]
 struct Context<'l> {
     packet: PacketType,
@@ -154,7 +154,7 @@ struct Context<'l> {
     limits: &'l DecodeLimits,
 }
 
-/// Decodes what follows a fixed header that has passed its checks.
+/// Decodes the body that follows a validated fixed header.
 ///
 /// The frequent packets are decoded inline and returned at once, which builds them in place.
 #[inline(always)]
@@ -174,7 +174,7 @@ pub(super) fn decode_body<'a>(
     };
     let context = Context { packet, version, limits };
     if packet == PacketType::Publish {
-        // Its payload is whatever is left.
+        // The payload is the rest of the packet.
         let publish = Publish::decode(reader, header.flags, context)?;
         return Ok(Decoded::Packet { packet: Packet::Publish(publish), consumed });
     }

@@ -10,7 +10,7 @@ use crate::codec::{
 use crate::topic::{TopicError, TopicName};
 use crate::types::{PacketId, ProtocolVersion, QoS};
 
-/// PUBLISH: an Application Message on its way.
+/// PUBLISH: carries an Application Message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Publish<'a> {
     /// DUP; never set with QoS 0.
@@ -19,7 +19,7 @@ pub struct Publish<'a> {
     pub qos: QoS,
     /// RETAIN.
     pub retain: bool,
-    /// Topic Name, valid; empty only when `properties.topic_alias` stands for it.
+    /// A valid Topic Name; empty only if `properties.topic_alias` replaces it.
     pub topic: &'a str,
     /// Packet Identifier: `Some` exactly when QoS is 1 or 2.
     pub packet_id: Option<PacketId>,
@@ -36,7 +36,7 @@ pub struct PublishProperties<'a> {
     pub payload_is_utf8: Option<bool>,
     /// Message Expiry Interval in seconds.
     pub message_expiry_seconds: Option<u32>,
-    /// Topic Alias, at least 1; whether it is within the Topic Alias Maximum is the caller's check.
+    /// Topic Alias, at least 1. The caller checks it against the Topic Alias Maximum.
     pub topic_alias: Option<u16>,
     /// Response Topic, a valid Topic Name.
     pub response_topic: Option<&'a str>,
@@ -101,11 +101,10 @@ impl<'a> Publish<'a> {
         Ok(Self { dup, qos, retain, topic, packet_id, properties, payload })
     }
 
-    /// Appends the packet. To send one message to many subscribers, see
-    /// [`crate::codec::PublishFrame`].
+    /// Appends the packet. For fan-out, see [`crate::codec::PublishFrame`].
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         if self.qos != QoS::AtMostOnce && self.packet_id.is_none() {
             return Err(EncodeError::PacketIdMissing);
@@ -179,7 +178,7 @@ impl<'a> PublishProperties<'a> {
         Ok(all)
     }
 
-    /// Everything that goes into the property block.
+    /// Writes the contents of the property block.
     pub(in crate::codec) fn write(&self, writer: &mut Writer<'_>) {
         writer.bool_property(PropertyId::PayloadFormatIndicator, self.payload_is_utf8);
         writer.u32_property(PropertyId::MessageExpiryInterval, self.message_expiry_seconds);

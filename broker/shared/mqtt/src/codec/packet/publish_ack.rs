@@ -7,16 +7,16 @@ use crate::codec::primitive::{Reader, Writer};
 use crate::codec::{DecodeError, EncodeError, PacketType, ReasonCode, UserProperties};
 use crate::types::{PacketId, ProtocolVersion};
 
-/// PUBACK, PUBREC, PUBREL or PUBCOMP; which one is told by the [`super::Packet`] variant.
+/// PUBACK, PUBREC, PUBREL or PUBCOMP, depending on the [`super::Packet`] variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PublishAck<'a> {
     /// Packet Identifier.
     pub packet_id: PacketId,
-    /// Reason Code; `Success` in 3.1.1, where it is left out.
+    /// Reason Code; `Success` in 3.1.1, where it is omitted.
     pub reason_code: ReasonCode,
-    /// Reason String; left out in 3.1.1.
+    /// Reason String; omitted in 3.1.1.
     pub reason_string: Option<&'a str>,
-    /// User Properties; left out in 3.1.1.
+    /// User Properties; omitted in 3.1.1.
     pub user_properties: UserProperties<'a>,
 }
 
@@ -40,7 +40,7 @@ impl<'a> PublishAck<'a> {
     ) -> Result<Self, DecodeError> {
         let packet = context.packet;
         let mut ack = Self::new(read_packet_id(reader, packet)?, ReasonCode::Success);
-        // A remaining length of 2 means success, one of 3 no properties.
+        // Remaining Length 2 means success; 3 means no properties.
         if !context.version.is_v5() || reader.is_empty() {
             return Ok(ack);
         }
@@ -54,7 +54,7 @@ impl<'a> PublishAck<'a> {
     /// Appends it as a packet of type `packet`: PUBACK, PUBREC, PUBREL or PUBCOMP.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(
         &self,
         packet: PacketType,
@@ -83,7 +83,7 @@ impl<'a> PublishAck<'a> {
     }
 }
 
-/// A reason code that may stand in `packet`.
+/// Reads a reason code that is valid in `packet`.
 pub(super) fn read_reason_code(
     reader: &mut Reader<'_>,
     packet: PacketType,

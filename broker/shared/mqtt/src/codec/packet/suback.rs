@@ -12,9 +12,9 @@ use crate::types::{PacketId, ProtocolVersion};
 pub struct SubAck<'a> {
     /// Packet Identifier of the SUBSCRIBE.
     pub packet_id: PacketId,
-    /// Reason String; left out in 3.1.1.
+    /// Reason String; omitted in 3.1.1.
     pub reason_string: Option<&'a str>,
-    /// User Properties; left out in 3.1.1.
+    /// User Properties; omitted in 3.1.1.
     pub user_properties: UserProperties<'a>,
     /// One code per Topic Filter, in the order of the request.
     pub reason_codes: ReasonCodes<'a>,
@@ -37,7 +37,7 @@ impl<'a> SubAck<'a> {
     /// Appends the packet; in 3.1.1 every failure becomes 0x80.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut writer = Writer::new(out);
         writer.u8(PacketType::SubAck.first_byte());
@@ -68,13 +68,13 @@ enum Codes<'a> {
 }
 
 impl<'a> ReasonCodes<'a> {
-    /// These codes.
+    /// Wraps a slice of codes.
     #[must_use]
     pub const fn from_slice(codes: &'a [ReasonCode]) -> Self {
         Self(Codes::Listed(codes))
     }
 
-    /// Takes all that is left of the packet.
+    /// Consumes the rest of the packet.
     pub(super) fn decode(
         reader: &mut Reader<'a>,
         context: Context<'_>,
@@ -104,7 +104,7 @@ impl<'a> ReasonCodes<'a> {
         encoded.chain(listed.iter().copied())
     }
 
-    /// How many there are.
+    /// The number of codes.
     #[must_use]
     pub const fn len(&self) -> usize {
         match self.0 {

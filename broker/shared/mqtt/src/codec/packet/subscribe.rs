@@ -28,8 +28,8 @@ pub struct Subscribe<'a> {
 /// A Topic Filter with its Subscription Options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubscribeFilter<'a> {
-    /// Topic Filter, syntactically valid; `$share/` prefix included. The number of its levels is
-    /// not limited here, so that SUBACK can refuse it alone: parse it as a `TopicFilter`.
+    /// A syntactically valid Topic Filter, including any `$share/` prefix. Parse it as a
+    /// `TopicFilter` to apply the level limit, so that SUBACK can reject it individually.
     pub filter: &'a str,
     /// Subscription Options.
     pub options: SubscriptionOptions,
@@ -85,7 +85,7 @@ impl<'a> Subscribe<'a> {
         if reader.is_empty() {
             return Err(DecodeError::NoTopicFilter { packet });
         }
-        // Elsewhere a filter with too many levels is refused alone, in SUBACK.
+        // Outside Mosquitto mode, SUBACK rejects only the filter with too many levels.
         let levels_max = match context.limits.as_mosquitto {
             true => context.limits.topic_levels_max,
             false => usize::MAX,
@@ -109,7 +109,7 @@ impl<'a> Subscribe<'a> {
     /// Appends the packet.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut writer = Writer::new(out);
         writer.u8(PacketType::Subscribe.first_byte());
@@ -157,7 +157,7 @@ impl SubscriptionOptions {
         Some(Self { qos, no_local, retain_as_published, retain_handling })
     }
 
-    /// As [`Self::from_u8`], telling what is wrong.
+    /// Like [`Self::from_u8`], but returns the error.
     fn check(byte: u8, version: ProtocolVersion) -> Result<Self, DecodeError> {
         let (reserved, field) = match version {
             ProtocolVersion::V5 => (0b1100_0000, "subscription options"),
@@ -187,7 +187,7 @@ enum Filters<'a> {
 }
 
 impl<'a> SubscribeFilters<'a> {
-    /// These filters: at least one, each valid.
+    /// Wraps a non-empty slice of valid filters.
     #[must_use]
     pub const fn from_slice(filters: &'a [SubscribeFilter<'a>]) -> Self {
         Self(Filters::Listed(filters))

@@ -10,11 +10,11 @@ use crate::types::{PacketId, ProtocolVersion};
 pub struct UnsubAck<'a> {
     /// Packet Identifier of the UNSUBSCRIBE.
     pub packet_id: PacketId,
-    /// Reason String; left out in 3.1.1.
+    /// Reason String; omitted in 3.1.1.
     pub reason_string: Option<&'a str>,
-    /// User Properties; left out in 3.1.1.
+    /// User Properties; omitted in 3.1.1.
     pub user_properties: UserProperties<'a>,
-    /// One code per Topic Filter, in the order of the request; empty and left out in 3.1.1.
+    /// One code per Topic Filter, in request order; empty and omitted in 3.1.1.
     pub reason_codes: ReasonCodes<'a>,
 }
 
@@ -37,7 +37,7 @@ impl<'a> UnsubAck<'a> {
     /// Appends the packet.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut writer = Writer::new(out);
         writer.u8(PacketType::UnsubAck.first_byte());

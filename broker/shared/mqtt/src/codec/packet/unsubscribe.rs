@@ -9,7 +9,7 @@ use crate::codec::{DecodeError, EncodeError, PacketType, UserProperties};
 use crate::topic::TopicFilter;
 use crate::types::{PacketId, ProtocolVersion};
 
-/// UNSUBSCRIBE: an end to one Subscription or more.
+/// UNSUBSCRIBE: removes one or more Subscriptions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unsubscribe<'a> {
     /// Packet Identifier.
@@ -49,7 +49,7 @@ impl<'a> Unsubscribe<'a> {
     /// Appends the packet.
     ///
     /// # Errors
-    /// [`EncodeError`]; `out` is then as before.
+    /// [`EncodeError`]; `out` is left unchanged.
     pub fn encode(&self, version: ProtocolVersion, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let mut writer = Writer::new(out);
         writer.u8(PacketType::Unsubscribe.first_byte());
@@ -79,7 +79,7 @@ enum Filters<'a> {
 }
 
 impl<'a> UnsubscribeFilters<'a> {
-    /// These filters: at least one, each valid.
+    /// Wraps a non-empty slice of valid filters.
     #[must_use]
     pub const fn from_slice(filters: &'a [&'a str]) -> Self {
         Self(Filters::Listed(filters))

@@ -1,4 +1,4 @@
-//! What a payload can cost. Without the meter, several of these would never end.
+//! Tests of validation cost limits. Without the meter, several would never finish.
 
 use broker_sql::Meter;
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ fn a_payload_may_have_64_levels() {
 fn a_search_for_the_reason_that_would_double_at_each_level_ends() {
     let twice =
         "anyOf: [{type: array, items: {$ref: '#'}}, {type: array, prefixItems: [{$ref: '#'}]}]";
-    assert_eq!(verdict(twice, nested(60)), "the payload does not fit the schema");
+    assert_eq!(verdict(twice, nested(60)), "the payload does not match the schema");
 }
 
 #[test]
@@ -51,8 +51,8 @@ fn a_search_for_the_reason_pays_for_each_copy_of_a_subschema() {
     let denied = Value::from_iter((0..600).map(|n| format!("n{n}")));
     let list = json!({"anyOf": [{"type": "null"}, {"items": {"not": {"enum": denied}}}]});
     let reason = |count| verdict(&list.to_string(), Value::from(vec!["n1"; count]).to_string());
-    assert!(reason(1).starts_with("[0] must not fit "), "{}", reason(1));
-    assert_eq!(reason(200), "the payload does not fit the schema");
+    assert!(reason(1).starts_with("[0] must not match "), "{}", reason(1));
+    assert_eq!(reason(200), "the payload does not match the schema");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_search_for_the_reason_leaves_steps_for_other_versions() {
     // One match takes more than half of the steps.
     let text = format!("\"{}\"", "ab".repeat(1_500));
     let misfit = schema.check("a", text.as_bytes(), &meter).unwrap_err();
-    assert_eq!(misfit.fault, "does not fit the schema");
+    assert_eq!(misfit.fault, "does not match the schema");
     assert!(!meter.has_refused() && meter.steps_left() > 100_000, "{meter:?}");
 }
 
@@ -128,7 +128,7 @@ fn a_repeated_name_is_found_among_few_names_and_among_many() {
     assert_eq!(verdict("{}", format!("{{{names}\"last\":0}}")), "fits");
     for name in ["k0", "k15", "k16", "k39"] {
         let payload = format!("[{{{names}\"{name}\":0}}]");
-        assert_eq!(verdict("{}", payload), format!("[0].{name} is there twice"));
+        assert_eq!(verdict("{}", payload), format!("[0].{name} is duplicated"));
     }
 }
 

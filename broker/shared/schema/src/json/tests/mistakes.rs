@@ -1,4 +1,4 @@
-//! Definitions that don't compile, and texts that mean the same.
+//! Tests of invalid definitions and equivalent source texts.
 
 use broker_config::text;
 
@@ -13,15 +13,15 @@ fn a_mistake_has_its_line_and_column_in_json_and_in_yaml() {
     let rows = r##"
         {"type": "object",⏎ "title": "ü" "x": 1} | line 2, column 15: not JSON: expected `,` or `}`
         {⏎ // a comment⏎ "type": "object"} | line 2, column 2: not JSON: key must be a string
-        {"type": "object",⏎ "type": "array"} | line 2, column 7: type is there twice; remove one
+        {"type": "object",⏎ "type": "array"} | line 2, column 7: type is duplicated; remove one
         {"title": "\ud83d\ude00",⏎⇥"maximum": "x"} | line 2, column 13: maximum is a string, but must be a number
         properties:⏎  a: {maximum: 1}⏎  t:⏎    maximum: high | line 4, column 14: properties.t.maximum is a string, but must be a number
         title: required⏎required: [a, 1] | line 2, column 15: required[1] is a number, but must be a string
         type: numbr | line 1, column 7: type must be one of ["array","boolean","integer","null","number","object","string"]
         items:⏎  pattern: '(a' | line 2, column 12: items.pattern is not a valid regular expression
         pattern: '(a)\1' | line 1, column 10: pattern can't be matched in linear time; write it without look-around and backreferences
-        pattern: '((a{99}){99}){99}' | line 1, column 10: pattern is too large when compiled; lower its counts of repetitions, or use maxLength
-        {$ref: '#/$defs/a', $defs: {a: {not: {$ref: '#'}}}} | line 1, column 45: $defs.a.not.$ref leads back to itself without entering a field or an element; remove the cycle
+        pattern: '((a{99}){99}){99}' | line 1, column 10: pattern is too large when compiled; lower its repetition counts, or use maxLength
+        {$ref: '#/$defs/a', $defs: {a: {not: {$ref: '#'}}}} | line 1, column 45: $defs.a.not.$ref refers back to itself without entering a field or an element; remove the cycle
         enum: [�C] | line 1, column 8: enum[0] is damaged: a character is not UTF-8; save the file as UTF-8, or write the value without it
         description: �C | compiles
         hello | line 1, column 1: the schema must be an object, such as {"type": "object"}
@@ -41,9 +41,9 @@ fn a_mistake_has_its_line_and_column_in_json_and_in_yaml() {
 #[test]
 fn a_part_that_checks_nothing_is_doubted() {
     let rows = r"
-        properties: {t: {maximun: 2}} | properties.t.maximun is no keyword of this draft, so it checks nothing; did you mean maximum?
-        {type: object, temperature: {type: number}} | temperature is no keyword of this draft, so it checks nothing
-        {$schema: 'http://json-schema.org/draft-07/schema#', prefixItems: [true]} | prefixItems is no keyword of this draft, so it checks nothing
+        properties: {t: {maximun: 2}} | properties.t.maximun is not a keyword of this draft, so it is ignored; did you mean maximum?
+        {type: object, temperature: {type: number}} | temperature is not a keyword of this draft, so it is ignored
+        {$schema: 'http://json-schema.org/draft-07/schema#', prefixItems: [true]} | prefixItems is not a keyword of this draft, so it is ignored
         properties: {'true': {}} | properties.true may stand for a name such as y or off, which kubectl reads as a boolean; put that name in quotes
         {title: a, x-unit: C, default: {maximun: 1}, properties: {maximun: {const: {a: 1}}}} | none
         $ref: 'https://json-schema.org/draft/2020-12/schema' | none
@@ -64,10 +64,13 @@ fn a_reference_reaches_no_file_and_no_network() {
     let web = format!("http://{}/a.json", server.local_addr().unwrap());
     for address in [&file, &web, &format!("{web}#/a"), "a.json", "#/$defs/missing", "#missing"] {
         let found = mistake(&format!("items:\n  $ref: '{address}'"));
-        assert!(found.starts_with("line 2, column 9: items.$ref leads to no schema"), "{found}");
+        assert!(
+            found.starts_with("line 2, column 9: items.$ref does not resolve to a schema"),
+            "{found}"
+        );
     }
     let found = mistake(&format!("$schema: '{web}'"));
-    assert!(found.starts_with("line 1, column 10: $schema names no known draft"), "{found}");
+    assert!(found.starts_with("line 1, column 10: $schema is not a known draft"), "{found}");
     assert!(server.accept().is_err());
 }
 

@@ -1,4 +1,4 @@
-//! JSON Schema, as the rest of the crate sees it.
+//! Tests of the JSON Schema format through its crate-internal interface.
 
 mod bounds;
 mod mistakes;

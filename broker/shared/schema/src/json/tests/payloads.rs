@@ -1,4 +1,4 @@
-//! Verdicts and their reasons.
+//! Tests of payload validation and its error messages.
 
 use broker_sql::Value;
 
@@ -25,9 +25,9 @@ fn a_reason_names_the_field_and_its_fault_and_quotes_no_value() {
         minLength: 2 | "ü" | the payload is shorter than 2 characters
         anyOf: [{type: string}, {type: 'null'}] | 1 | the payload is a number, but must be a string or null
         anyOf: [{type: 'null'}, {type: number, minimum: 0}] | -1 | the payload is below the minimum of 0
-        anyOf: [{required: [a]}, {required: [b]}] | {} | the payload fits none of the schema's alternatives
+        anyOf: [{required: [a]}, {required: [b]}] | {} | the payload matches none of the schema's alternatives
         oneOf: [{properties: {k: {const: a}}}, {properties: {k: {const: b}}, required: [v]}] | {"k": "b"} | v is missing
-        oneOf: [{minimum: 1}, {minimum: 2}] | 3 | the payload fits more than one alternative of oneOf
+        oneOf: [{minimum: 1}, {minimum: 2}] | 3 | the payload matches more than one alternative of oneOf
         {properties: {next: {$ref: '#'}}, maxProperties: 1} | {"next": {"a": 1, "b": 2}} | next has more than 1 field
     "##;
     table(rows, |row| verdict(row[0], row[1]));
@@ -80,9 +80,9 @@ fn references_inside_the_definition_are_followed() {
 #[test]
 fn a_name_that_is_there_twice_can_not_hide_a_value() {
     let rows = r#"
-        {"t": 999, "t": 1} | t is there twice
-        {"t": 999, "\u0074": 1} | t is there twice
-        {"a": [0, {"b": 1, "b": 1}]} | a[1].b is there twice
+        {"t": 999, "t": 1} | t is duplicated
+        {"t": 999, "\u0074": 1} | t is duplicated
+        {"a": [0, {"b": 1, "b": 1}]} | a[1].b is duplicated
         {"a": "x\":\\", "b": ":", "c": {"a": 1}} | fits
     "#;
     table(rows, |row| verdict("properties: {t: {maximum: 200}}", row[0]));
@@ -128,7 +128,7 @@ fn a_misfit_displays_only_the_keys_that_the_schema_declares() {
         patternProperties: {"^a": false} | {"ann": 1} | * is not allowed
         unevaluatedProperties: false | {"ann": 1} | * is not allowed
         propertyNames: {maxLength: 1} | {"ann": 1} | * has a name that is longer than 1 character
-        required: [t] | {"t": [{"4711": 1, "4711": 2}]} | t[0].* is there twice
+        required: [t] | {"t": [{"4711": 1, "4711": 2}]} | t[0].* is duplicated
     "#;
     table(rows, |row| {
         let schema = super::compiled(row[0]).unwrap();

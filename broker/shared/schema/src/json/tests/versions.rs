@@ -1,4 +1,4 @@
-//! Which edits lose payloads. A row has the reader, the writer and the answer.
+//! Compatibility tests. Each row has the reader, the writer and the expected result.
 
 use super::{compiled, table};
 use crate::format::Reads;

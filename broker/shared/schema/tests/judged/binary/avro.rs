@@ -29,26 +29,26 @@ fn avro_refuses_trailing_bytes_and_values_outside_their_type() {
         ("03 02046869 01 02", r#"{"n":-2,"s":"hi","b":true,"e":"Y"}"#),
         // It starts like a single object.
         ("c301 00 00 00", r#"{"n":-98,"s":null,"b":false,"e":"X"}"#),
-        ("00 00 00 00 00", "the payload has 1 byte after its end"),
-        ("", "n is cut short"),
-        ("00 00 00", "e is cut short"),
-        ("8080808010 00 00 00", "n is out of the range of int"),
-        ("00 04 00 00", "s is no branch of its union"),
-        ("00 01 00 00", "s is no branch of its union"),
+        ("00 00 00 00 00", "the payload has 1 trailing byte"),
+        ("", "n is truncated"),
+        ("00 00 00", "e is truncated"),
+        ("8080808010 00 00 00", "n is out of range for int"),
+        ("00 04 00 00", "s is not a branch of its union"),
+        ("00 01 00 00", "s is not a branch of its union"),
         ("00 02 01 00 00", "s has a negative length"),
-        ("00 02 feffffffffffffffff01 00 00", "s is cut short"),
+        ("00 02 feffffffffffffffff01 00 00", "s is truncated"),
         ("00 02 02ff 00 00", "s is not UTF-8"),
-        ("00 00 02 00", "b is out of the range of boolean"),
-        ("00 00 00 04", "e is no symbol of its enum"),
-        ("4f626a01 0414", "the payload is an Avro container file, and must be one datum"),
+        ("00 00 02 00", "b is out of range for boolean"),
+        ("00 00 00 04", "e is not a symbol of its enum"),
+        ("4f626a01 0414", "the payload is an Avro container file, but must be a single datum"),
         (
             "c301 0102030405060708 00000000",
             "the payload has the single-object header of another schema",
         ),
-        ("7b 22 6e 22 3a 31 7d", "the payload looks like JSON, and must be Avro"),
+        ("7b 22 6e 22 3a 31 7d", "the payload looks like JSON, but must be Avro"),
     ]);
     Codec::new(field("{'type':'string','logicalType':'uuid'}"))
-        .expect(&[("04 6869", "a is no UUID")]);
+        .expect(&[("04 6869", "a is not a UUID")]);
 }
 
 #[test]
@@ -56,10 +56,10 @@ fn avro_reads_blocks_and_believes_neither_counts_nor_sizes() {
     Codec::new(field("{'type':'array','items':{'type':'map','values':'boolean'}}")).expect(&[
         ("02 00 01 0a 02026b0100 00", r#"{"a":[{},{"k":true}]}"#),
         ("01 08 02026b0100 00", "a has a block whose size is wrong"),
-        ("04 00 02026b0700 00", "a[1][0].value is out of the range of boolean"),
+        ("04 00 02026b0700 00", "a[1][0].value is out of range for boolean"),
         ("02 0202ff0100 00", "a[0][0].key is not UTF-8"),
-        ("feffffffffffffffff01 00", "a[1] is cut short"),
-        ("ffffffffffffffffff01 00", "a[0] is cut short"),
+        ("feffffffffffffffff01 00", "a[1] is truncated"),
+        ("ffffffffffffffffff01 00", "a[0] is truncated"),
     ]);
     let nulls = Codec::new(schema("{'type':'array','items':'null'}"));
     nulls.expect(&[("06 00", "[null,null,null]")]);
@@ -131,12 +131,12 @@ fn avro_encodes_with_defaults_and_the_closest_branch() {
         assert_eq!(codec.encode(json), Ok(hex(payload)), "{json}");
     }
     let rows = [
-        ("1", "the payload must be a map, and is an integer"),
+        ("1", "the payload must be a map, but is an integer"),
         ("{}", "n is required"),
-        (r#"{"n":2147483648}"#, "n is out of the range of int"),
-        (r#"{"n":0,"u":true}"#, "u is a boolean, which its union can't hold"),
+        (r#"{"n":2147483648}"#, "n is out of range for int"),
+        (r#"{"n":0,"u":true}"#, "u is a boolean, which matches no branch of its union"),
         (r#"{"n":0,"f":"ab"}"#, "f must have the length 1"),
-        (r#"{"n":0,"r":{"x":"a"}}"#, "r.x must be an integer, and is a string"),
+        (r#"{"n":0,"r":{"x":"a"}}"#, "r.x must be an integer, but is a string"),
     ];
     assert_starts(rows.map(|(json, reason)| (codec.encode(json).unwrap_err(), reason)));
 }
@@ -171,7 +171,7 @@ fn avro_mistakes_have_their_place() {
         ),
         (
             second("{'name':'b','type':'E','default':'Z','size':'x'}"),
-            "line 3, column 34: the default of b is no symbol",
+            "line 3, column 34: the default of b is not a symbol",
         ),
         (
             second("{'name':'b','type':'int','aliases':'c'}"),

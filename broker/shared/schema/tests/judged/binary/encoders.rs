@@ -1,4 +1,4 @@
-//! `protoc`, Python's protobuf and Python's avro write what we read, and read what we write.
+//! Interoperability tests with `protoc` and Python's protobuf and avro, in both directions.
 
 use std::process::Command;
 

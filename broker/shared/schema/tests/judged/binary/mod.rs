@@ -1,4 +1,4 @@
-//! Protobuf and Avro, as a schema's user meets them.
+//! Tests of Protobuf and Avro through the public interface.
 
 mod avro;
 mod encoders;

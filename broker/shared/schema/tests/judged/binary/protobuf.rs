@@ -33,21 +33,21 @@ fn protobuf_refuses_what_a_decoder_would_pass_or_misread() {
         ("08 ffffffff0f", r#"{"n":-1}"#),
         ("08 01 08 02", r#"{"n":2}"#),
         ("6869", "the payload has an unknown field with the number 13"),
-        ("08 01 00", "the payload has bytes that are no field"),
-        ("08 01 0c", "the payload has bytes that are no field"),
-        ("08 01 0f", "the payload has bytes that are no field"),
-        ("08 01 80", "the payload is cut short"),
-        ("8880808010 01", "the payload has bytes that are no field"),
-        ("08", "n is cut short"),
-        ("0d 00000000", "n has the wire type 5, and must have 0"),
-        ("0a 01 01", "n has the wire type 2, and must have 0"),
-        ("08 8080808010", "n is out of the range of 32 bits"),
-        ("08 ffffffffffffffffff02", "n has a number beyond 64 bits"),
-        ("20 ffffffffffffffffff01", "u is out of the range of 32 bits"),
-        ("18 02", "b is out of the range of bool"),
+        ("08 01 00", "the payload has an invalid field tag"),
+        ("08 01 0c", "the payload has an invalid field tag"),
+        ("08 01 0f", "the payload has an invalid field tag"),
+        ("08 01 80", "the payload is truncated"),
+        ("8880808010 01", "the payload has an invalid field tag"),
+        ("08", "n is truncated"),
+        ("0d 00000000", "n has the wire type 5, but must have 0"),
+        ("0a 01 01", "n has the wire type 2, but must have 0"),
+        ("08 8080808010", "n is out of range for 32 bits"),
+        ("08 ffffffffffffffffff02", "n has a varint longer than 64 bits"),
+        ("20 ffffffffffffffffff01", "u is out of range for 32 bits"),
+        ("18 02", "b is out of range for bool"),
         ("12 01 ff", "s is not UTF-8"),
-        ("12 ffffffffffffffffff01 68", "s is cut short"),
-        ("7b 22 6e 22 3a 31 7d", "the payload looks like JSON, and must be Protobuf"),
+        ("12 ffffffffffffffffff01 68", "s is truncated"),
+        ("7b 22 6e 22 3a 31 7d", "the payload looks like JSON, but must be Protobuf"),
     ]);
 }
 
@@ -70,12 +70,12 @@ fn protobuf_2_has_required_fields_closed_enums_groups_and_extensions() {
         ),
         ("", "id is required"),
         ("12020801 0801 12020801 1200", "r[2].t is required"),
-        ("0801 1803", "e[0] is no value of its enum"),
-        ("0801 1a020103", "e is no value of its enum"),
+        ("0801 1803", "e[0] is not a value of its enum"),
+        ("0801 1a020103", "e is not a value of its enum"),
         ("0801 22030a0161", "m[0].value is required"),
         ("0801 2b2c", "g.x is required"),
-        ("0801 2b0807", "g is cut short"),
-        ("0801 2b080734", "g has bytes that are no field"),
+        ("0801 2b0807", "g is truncated"),
+        ("0801 2b080734", "g has an invalid field tag"),
         ("0801 5201ff", "more is not UTF-8"),
         ("0801 5801", "the payload has an unknown field with the number 11"),
     ]);
@@ -92,8 +92,8 @@ fn protobuf_2_has_required_fields_closed_enums_groups_and_extensions() {
 fn protobuf_passes_unknown_fields_only_if_allowed_and_well_formed() {
     Codec::new(open(3, "int32 n = 1;")).expect(&[
         ("1001 190000000000000000 220178 2b08012c 3500000000 0805", r#"{"n":5}"#),
-        ("22 05 78", "the payload is cut short"),
-        ("2b 08 01", "the payload is cut short"),
+        ("22 05 78", "the payload is truncated"),
+        ("2b 08 01", "the payload is truncated"),
     ]);
 }
 
@@ -122,17 +122,17 @@ fn protobuf_encodes_only_what_fits() {
         Ok(hex("0802 1001 1001 2a0178"))
     );
     let rows = [
-        ("[]", "the payload must be a map, and is an array"),
+        ("[]", "the payload must be a map, but is an array"),
         ("{}", "n is required"),
-        (r#"{"n":1.5}"#, "n must be an integer, and is a float"),
-        (r#"{"n":2147483648}"#, "n is out of the range of int32"),
-        (r#"{"n":1,"x":1}"#, "* is no field of M"),
-        (r#"{"n":1,"e":["A","B"]}"#, "e[1] is no value of its enum"),
-        (r#"{"n":1,"e":[2]}"#, "e[0] is no value of its enum"),
-        (r#"{"n":1,"e":"A"}"#, "e must be an array, and is a string"),
-        (r#"{"n":1,"m":{"k":1}}"#, "m[0].key is out of the range of int32"),
-        (r#"{"n":1,"m":{"1":1e300}}"#, "m[0].value is out of the range of float"),
-        (r#"{"n":1,"a":"","b":""}"#, "b and a exclude each other"),
+        (r#"{"n":1.5}"#, "n must be an integer, but is a float"),
+        (r#"{"n":2147483648}"#, "n is out of range for int32"),
+        (r#"{"n":1,"x":1}"#, "* is not a field of M"),
+        (r#"{"n":1,"e":["A","B"]}"#, "e[1] is not a value of its enum"),
+        (r#"{"n":1,"e":[2]}"#, "e[0] is not a value of its enum"),
+        (r#"{"n":1,"e":"A"}"#, "e must be an array, but is a string"),
+        (r#"{"n":1,"m":{"k":1}}"#, "m[0].key is out of range for int32"),
+        (r#"{"n":1,"m":{"1":1e300}}"#, "m[0].value is out of range for float"),
+        (r#"{"n":1,"a":"","b":""}"#, "b and a are mutually exclusive"),
     ];
     assert_starts(rows.map(|(json, reason)| (codec.encode(json).unwrap_err(), reason)));
     assert_eq!(Codec::new(open(3, "int32 n = 1;")).encode(r#"{"n":1,"x":1}"#), Ok(hex("0801")));
@@ -228,10 +228,10 @@ fn protobuf_mistakes_have_their_place_and_no_import_reads_a_file() {
         (named("C"), "several messages are named C; set `message` to A.C or B.C"),
         (of_protobuf(text("enum E { A = 0; }")), "the file declares no message"),
         (set("not Base64!"), "the descriptor set is not Base64"),
-        (set("aGk="), "this is no descriptor set"),
+        (set("aGk="), "not a valid descriptor set"),
         (
             version(3, "message E { option map_entry = true; } repeated E e = 1;"),
-            "M.E is no valid entry of a map",
+            "M.E is not a valid map entry",
         ),
     ];
     assert_starts(rows.map(|(version, start)| (mistake(version), start)));
@@ -320,7 +320,7 @@ fn protobuf_versions_keep_numbers_names_and_types() {
             2,
             "optional int32 a = 1;",
             "optional int32 a = 1 [default = 5];",
-            "no: the field M.a (1) has another default",
+            "no: the field M.a (1) has a different default",
         ),
     ];
     assert_starts(rows.map(|(syntax, old, new, start)| {
