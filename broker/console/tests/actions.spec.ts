@@ -3,7 +3,7 @@
 import { once } from "node:events";
 import type { EventEmitter } from "node:stream";
 import { manifest, retried } from "./support/cluster";
-import { answer, button, card, expect, expectUsable, repeatUntil, row, test, withCluster } from "./support/test";
+import { button, card, expect, expectUsable, repeatUntil, row, submitDialog, test, withCluster } from "./support/test";
 
 const FORMATS = {
   protobuf: { source: 'syntax = "proto3"; message Flow { uint32 litres = 1; }' },
@@ -46,10 +46,10 @@ test("disconnects, bans and unbans a client on another broker", async ({ page })
   const client = await cluster().connect("pump-1", DURABLE, 1);
   await cluster().open(page, "/client?id=pump-1", "operator");
   await button(page, "Disconnect").click();
-  await answer(page, "Disconnect");
+  await submitDialog(page, "Disconnect");
   await expect.poll(() => client.connected).toBe(false);
   await button(page, "Ban").click();
-  await answer(page, "Ban", { Note: "floods" });
+  await submitDialog(page, "Ban", { Note: "floods" });
   await retried(() => expect(cluster().tryToConnect("pump-1", {}, 2)).rejects.toThrow(/Banned/));
   await expect(row(card(page, "Timeline"), "Refused")).toContainText(/banned.*fleet-2/s);
   await page.goto(`${cluster().url()}#/clients/bans`);
@@ -72,11 +72,11 @@ test("deletes a subscription and an offline session", async ({ page }) => {
   await cluster().open(page, "/client?id=sleeper", "operator");
   const filters = card(page, "Subscriptions");
   await button(row(filters, "drop/#"), "Delete subscription").click();
-  await answer(page, "Delete");
+  await submitDialog(page, "Delete");
   await expect(row(filters, "drop/#")).toBeHidden();
   await expect(row(filters, "keep/#")).toBeVisible();
   await button(page, "Delete session").click();
-  await answer(page, "Delete");
+  await submitDialog(page, "Delete");
   await expect(page.getByText("No broker has a session")).toBeVisible();
 });
 
@@ -103,7 +103,7 @@ test("publishes, subscribes, and deletes retained and delayed messages", async (
     await expectUsable(page, `dialog-${list}`);
     await page.keyboard.press("Escape");
     await button(row(page, topic), "Delete message").click();
-    await answer(page, "Delete");
+    await submitDialog(page, "Delete");
     await expect(page.getByText(`No ${list} messages`)).toBeVisible();
   }
 });
@@ -111,10 +111,10 @@ test("publishes, subscribes, and deletes retained and delayed messages", async (
 test("a new user and role take effect, and a trace shows the matching ACL", async ({ page }) => {
   await cluster().open(page, "/rights/roles");
   await button(page, "Add a role").click();
-  await answer(page, "Save", { Name: "own-topics", Topic: "own/%u/#" });
+  await submitDialog(page, "Save", { Name: "own-topics", Topic: "own/%u/#" });
   await page.getByRole("link", { name: "Users", exact: true }).click();
   await button(page, "Add a user").click();
-  await answer(page, "Save", { Name: "ada", Password: "lovelace", "Roles (one per line)": "own-topics" });
+  await submitDialog(page, "Save", { Name: "ada", Password: "lovelace", "Roles (one per line)": "own-topics" });
   await page.goto(`${cluster().url()}#/trace?client=ada-1`);
   await expect(page.getByText("Live", { exact: true })).toBeVisible();
   const client = await cluster().connect("ada-1", { username: "ada", password: "lovelace" }, 1);
@@ -128,7 +128,7 @@ test("a new user and role take effect, and a trace shows the matching ACL", asyn
   await button(page, "Edit user").click();
   await page.getByLabel("Suspended").check();
   await expectUsable(page, "dialog-user");
-  await answer(page, "Save");
+  await submitDialog(page, "Save");
   await expect.poll(() => client.connected).toBe(false);
 });
 

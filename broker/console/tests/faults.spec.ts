@@ -1,6 +1,6 @@
 // Tests broker failures while the console is open.
 
-import { answer, button, expect, expectUsable, repeatUntil, row, test, withCluster } from "./support/test";
+import { button, expect, expectUsable, repeatUntil, row, submitDialog, test, withCluster } from "./support/test";
 
 const cluster = withCluster(async (cluster) => {
   await cluster.start();
@@ -61,6 +61,6 @@ test("login and reads work without a quorum, and writes report why they fail", a
   await expect(page.getByRole("dialog").getByRole("alert")).toContainText(/leader|quorum/);
   cluster().heal();
   await expect(page.getByRole("banner")).toContainText("Healthy");
-  await answer(page, "Save");
+  await submitDialog(page, "Save");
   await expect(page.getByText("kept")).toBeVisible();
 });

@@ -1,7 +1,6 @@
 // Tests every screen, including diagnostics, with data from `make example-fleet`.
 
 import {
-  answer,
   button,
   card,
   expect,
@@ -9,6 +8,7 @@ import {
   repeatUntil,
   rewrite,
   row,
+  submitDialog,
   test,
   withCluster,
 } from "./support/test";
@@ -182,6 +182,6 @@ test("a viewer sees a stream without payloads, and only an operator rewinds its 
   await expect(page.getByRole("main")).not.toContainText(/temperature_c|Rewind/);
   await cluster().open(page, "/stream?name=cold-chain", "operator");
   await button(row(page, "inspection"), "Rewind").click();
-  await answer(page, "Rewind", { "Resume from": "first" });
+  await submitDialog(page, "Rewind", { "Resume from": "first" });
   await expect(page.getByText(/The group has [1-9][\d,]* messages? to read/)).toBeVisible();
 });

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { ROOT } from "./support/cluster";
-import { answer, button, expect, row, test, withCluster } from "./support/test";
+import { button, expect, row, submitDialog, test, withCluster } from "./support/test";
 
 const PREFIX = "/ops/mqtt";
 
@@ -116,7 +116,7 @@ test("logs in with a token and creates an account, whose removal logs out its se
   await page.getByLabel("Token").fill(cluster().token("administrator"));
   await button(page, "Log in").click();
   await button(page, "Add an account").click();
-  await answer(page, "Save", { Name: "night-shift", Password: "a long password" });
+  await submitDialog(page, "Save", { Name: "night-shift", Password: "a long password" });
 
   const other = await browser.newPage();
   await other.goto(`${base}#/clients`);
@@ -129,7 +129,7 @@ test("logs in with a token and creates an account, whose removal logs out its se
   await expect(other.getByText("No client has connected yet")).toBeVisible();
 
   await button(row(page, "night-shift"), "Remove").click();
-  await answer(page, "Remove");
+  await submitDialog(page, "Remove");
   await expect(other.getByRole("heading", { name: "Log in to Dunlin" })).toBeVisible();
   await other.close();
 });

@@ -1,8 +1,8 @@
 // Hooks that poll the API while a component is mounted.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { useKept } from "../app/place";
-import { Failure, messageOf, news, type Schemas } from "./client";
+import { useHistoryState } from "../app/router";
+import { ApiError, appEvents, messageOf, type Schemas } from "./client";
 
 export interface Query<T> {
   /** The last successful response, retained when a later request fails. */
@@ -12,14 +12,14 @@ export interface Query<T> {
 }
 
 const RETRY_MS = 3000;
-const HELD_MS = 500;
+const PAUSE_CHECK_MS = 500;
 
 /**
  * Whether the same request may succeed later. A broker that is catching up may reject a valid session with 401. If
  * the session has expired, the login page replaces the view.
  */
-function isPassing(error: unknown): boolean {
-  return !(error instanceof Failure) || [0, 401, 429].includes(error.status) || error.status >= 500;
+function isTransient(error: unknown): boolean {
+  return !(error instanceof ApiError) || [0, 401, 429].includes(error.status) || error.status >= 500;
 }
 
 /**
@@ -45,7 +45,7 @@ export function useQuery<T>(
     let timer: number | undefined;
     const later = () => {
       const isHeld = (document.hidden && despite !== "all") || (!despite && document.querySelector("dialog[open]"));
-      if (isHeld) timer = window.setTimeout(later, HELD_MS);
+      if (isHeld) timer = window.setTimeout(later, PAUSE_CHECK_MS);
       else void run();
     };
     async function run() {
@@ -56,12 +56,12 @@ export function useQuery<T>(
       } catch (error) {
         if (signal.aborted) return;
         setState((old) => ({ name, data: old.name === name ? old.data : undefined, error: messageOf(error) }));
-        pause = isPassing(error) ? RETRY_MS : undefined;
+        pause = isTransient(error) ? RETRY_MS : undefined;
       }
       if (pause && !signal.aborted) timer = window.setTimeout(later, pause);
     }
     void run();
-    news.addEventListener("changed", retry, { signal });
+    appEvents.addEventListener("changed", retry, { signal });
     return () => {
       wanted.abort();
       clearTimeout(timer);
@@ -83,7 +83,7 @@ export function usePages<T, C>(
   everyMs?: number,
 ): Pages<T> {
   const name = JSON.stringify(key);
-  const [trail, setTrail] = useKept("pages", { name, cursors: [] as C[] });
+  const [trail, setTrail] = useHistoryState("pages", { name, cursors: [] as C[] });
   const cursors = trail.name === name ? trail.cursors : [];
   const query = useQuery(() => load(cursors.at(-1)), [name, cursors.at(-1)], everyMs);
   const cursor = query.data === undefined ? undefined : next(query.data);

@@ -10,15 +10,15 @@ import { Icon } from "../ui/Icon";
 import { Heading } from "../ui/Layout";
 import { Empty, NeedsRole, Notice } from "../ui/States";
 import { Status } from "../ui/Text";
-import { href, usePlace } from "./place";
+import { href, useRoute } from "./router";
 import { SECTIONS, type Section, type View } from "./screens";
-import { Caller, Cluster, useMay } from "./session";
+import { Caller, Cluster, useHasRole } from "./session";
 import { toggleTheme, useTheme } from "./theme";
 
 const HEALTH_TONES = { Well: "good", Degraded: "warn", Down: "bad" } as const;
 
 export function Shell() {
-  const { path, params } = usePlace();
+  const { path, params } = useRoute();
   const cluster = useQuery(() => get("/v1/overview"), [], 3000, "dialog");
   const section = SECTIONS.find(({ views }) => views.some((view) => view.path === path));
   const view = section?.views.find((view) => view.path === path);
@@ -52,10 +52,10 @@ export function Shell() {
               <SectionLink key={one.title} section={one} isCurrent={one === section} />
             ))}
           </nav>
-          <Me />
+          <UserMenu />
         </header>
         <main ref={main} tabIndex={-1}>
-          {section && view ? <Content key={key} section={section} view={view} /> : <Missing />}
+          {section && view ? <Content key={key} section={section} view={view} /> : <NotFound />}
           <Toasts />
         </main>
       </div>
@@ -88,7 +88,7 @@ function Brand() {
 }
 
 function SectionLink({ section, isCurrent }: { section: Section; isCurrent: boolean }) {
-  if (!useMay(section.role ?? "viewer")) return null;
+  if (!useHasRole(section.role ?? "viewer")) return null;
   return (
     <a href={href(section.views[0].path)} aria-current={isCurrent ? "page" : undefined}>
       <Icon name={section.icon} />
@@ -97,7 +97,7 @@ function SectionLink({ section, isCurrent }: { section: Section; isCurrent: bool
   );
 }
 
-function Me() {
+function UserMenu() {
   const { name, role } = useContext(Caller);
   const theme = useTheme();
   const other = `Switch to the ${theme === "dark" ? "light" : "dark"} theme`;
@@ -147,7 +147,7 @@ function Content({ section, view }: { section: Section; view: View }) {
           Cannot display this view: {messageOf(fault)} The brokers may have been upgraded. Reload the page.
         </Notice>
       ) : (
-        <NeedsRole least={section.role ?? "viewer"} what="This view">
+        <NeedsRole minRole={section.role ?? "viewer"} what="This view">
           <view.screen />
         </NeedsRole>
       )}
@@ -155,7 +155,7 @@ function Content({ section, view }: { section: Section; view: View }) {
   );
 }
 
-function Missing() {
+function NotFound() {
   return (
     <>
       <Heading title="Not found" />

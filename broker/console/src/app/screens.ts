@@ -1,33 +1,33 @@
 // The route table. Add an entry here for each new screen.
 
 import type { FunctionComponent } from "preact";
-import { Access } from "../screens/Access";
 import { Audit } from "../screens/Audit";
+import { PermissionCheck } from "../screens/access-control/PermissionCheck";
+import { RecordPage } from "../screens/access-control/Record";
+import { Groups, Roles, Users } from "../screens/access-control/Records";
 import { Certificates, Revoked } from "../screens/Certificates";
+import { ConsoleUsers } from "../screens/ConsoleUsers";
 import { Bans } from "../screens/clients/Bans";
 import { Client } from "../screens/clients/Client";
 import { Clients } from "../screens/clients/Clients";
 import { Events, Flapping } from "../screens/clients/Events";
+import { Explain } from "../screens/diagnostics/Explain";
+import { Trace } from "../screens/diagnostics/Trace";
 import { Extension } from "../screens/extensions/Extension";
 import { ExtensionList } from "../screens/extensions/ExtensionList";
+import { Integration } from "../screens/integrations/Integration";
+import { Integrations } from "../screens/integrations/Integrations";
+import { SqlTest } from "../screens/integrations/SqlTest";
 import { Overview } from "../screens/Overview";
-import { Check } from "../screens/rights/Check";
-import { RecordPage } from "../screens/rights/Record";
-import { Groups, Roles, Users } from "../screens/rights/Records";
-import { Integration } from "../screens/rules/Integration";
-import { Integrations } from "../screens/rules/Integrations";
-import { Trial } from "../screens/rules/Trial";
-import { Draft } from "../screens/schemas/Draft";
 import { Schema } from "../screens/schemas/Schema";
+import { SchemaEditor } from "../screens/schemas/SchemaEditor";
 import { SchemaList } from "../screens/schemas/SchemaList";
 import { Stream } from "../screens/streams/Stream";
 import { StreamList } from "../screens/streams/StreamList";
 import { Messages } from "../screens/topics/Messages";
-import { Delayed, Retained } from "../screens/topics/Stored";
+import { Delayed, Retained } from "../screens/topics/StoredMessages";
 import { SharedGroups, Subscriptions } from "../screens/topics/Subscriptions";
 import { Tree } from "../screens/topics/Tree";
-import { Explain } from "../screens/why/Explain";
-import { Trace } from "../screens/why/Trace";
 import type { IconName } from "../ui/Icon";
 import type { Role } from "./session";
 
@@ -96,7 +96,7 @@ export const SECTIONS: Section[] = [
       { path: "/rights/users", tab: "Users", screen: Users },
       { path: "/rights/groups", tab: "Groups", screen: Groups },
       { path: "/rights/roles", tab: "Roles", screen: Roles },
-      { path: "/rights/check", tab: "Check permissions", screen: Check },
+      { path: "/rights/check", tab: "Check permissions", screen: PermissionCheck },
       { path: "/rights/record", screen: RecordPage },
     ],
   },
@@ -105,7 +105,7 @@ export const SECTIONS: Section[] = [
     icon: "braces",
     views: [
       { path: "/schemas", tab: "Active", screen: SchemaList },
-      { path: "/schemas/try", tab: "Editor", screen: Draft },
+      { path: "/schemas/try", tab: "Editor", screen: SchemaEditor },
       { path: "/schema", screen: Schema },
     ],
   },
@@ -114,7 +114,7 @@ export const SECTIONS: Section[] = [
     icon: "flow",
     views: [
       { path: "/rules", tab: "Rules, sinks and bridges", screen: Integrations },
-      { path: "/rules/try", tab: "Test SQL", screen: Trial },
+      { path: "/rules/try", tab: "Test SQL", screen: SqlTest },
       { path: "/integration", screen: Integration },
     ],
   },
@@ -139,6 +139,6 @@ export const SECTIONS: Section[] = [
     title: "Console users",
     icon: "key",
     role: "administrator",
-    views: [{ path: "/access", tab: "Console users", screen: Access }],
+    views: [{ path: "/access", tab: "Console users", screen: ConsoleUsers }],
   },
 ];

@@ -12,6 +12,6 @@ export const Caller = createContext<Schemas["WhoAmI"]>({ name: "", role: "viewer
 export const Cluster = createContext<Query<Schemas["GatheredOverview"]>>({ retry() {} });
 
 /** Whether the user has at least this role. This only hides controls; the brokers enforce authorisation. */
-export function useMay(role: Role): boolean {
+export function useHasRole(role: Role): boolean {
   return ROLES.indexOf(useContext(Caller).role) >= ROLES.indexOf(role);
 }

@@ -1,7 +1,7 @@
 // Light and dark themes. The default is the system preference.
 
 import { useEffect, useState } from "preact/hooks";
-import { news } from "../api/client";
+import { appEvents } from "../api/client";
 
 type Theme = "light" | "dark";
 
@@ -16,7 +16,7 @@ function current(): Theme {
 
 function apply(): void {
   document.documentElement.dataset.theme = current();
-  news.dispatchEvent(new Event("theme"));
+  appEvents.dispatchEvent(new Event("theme"));
 }
 
 apply();
@@ -31,8 +31,8 @@ export function useTheme(): Theme {
   const [theme, setTheme] = useState(current);
   useEffect(() => {
     const follow = () => setTheme(current());
-    news.addEventListener("theme", follow);
-    return () => news.removeEventListener("theme", follow);
+    appEvents.addEventListener("theme", follow);
+    return () => appEvents.removeEventListener("theme", follow);
   }, []);
   return theme;
 }

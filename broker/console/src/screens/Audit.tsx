@@ -2,7 +2,7 @@
 
 import { get, type Schemas } from "../api/client";
 import { useQuery } from "../api/query";
-import { setParams, useChoice, useParam } from "../app/place";
+import { setParams, useChoice, useParam } from "../app/router";
 import { downloadCsv } from "../text/download";
 import { count } from "../text/format";
 import { Choice, Search } from "../ui/Form";

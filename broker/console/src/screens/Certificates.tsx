@@ -2,9 +2,9 @@
 
 import { type Body, post, type Schemas } from "../api/client";
 import { usePages } from "../api/query";
-import { setParams, useChoice, useParam } from "../app/place";
+import { setParams, useChoice, useParam } from "../app/router";
 import { words } from "../text/format";
-import { FormAction, inForce } from "../ui/Action";
+import { appliedMessage, FormAction } from "../ui/Action";
 import { Choice, Field, Search, Select, type Values } from "../ui/Form";
 import { Card } from "../ui/Layout";
 import { Empty, Loaded } from "../ui/States";
@@ -46,11 +46,11 @@ export function Revoke({ certificate }: { certificate?: Certificate }) {
   return (
     <FormAction
       label={certificate ? "Revoke" : "Revoke by serial number"}
-      least="administrator"
+      minRole="administrator"
       danger
       submit="Revoke"
       run={revoke}
-      done={inForce("Certificate revoked.")}
+      done={appliedMessage("Certificate revoked.")}
     >
       <p>
         Every broker disconnects and refuses clients that present{" "}

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { changed, get, post } from "../api/client";
 import { useQuery } from "../api/query";
-import { remember } from "../app/place";
+import { saveRoute } from "../app/router";
 import logo from "../style/dunlin.svg";
 import { Choice, Field, Form, Submit, type Values } from "../ui/Form";
 import { Card } from "../ui/Layout";
@@ -20,11 +20,11 @@ export function Login({ refusal }: { refusal?: string }) {
         {({ oidc, accounts }) => (
           <>
             {oidc && (
-              <a class="button primary" href="./v1/oidc/start" onClick={remember}>
+              <a class="button primary" href="./v1/oidc/start" onClick={saveRoute}>
                 Log in with single sign-on
               </a>
             )}
-            <Secrets hasAccounts={accounts} />
+            <CredentialsForm hasAccounts={accounts} />
           </>
         )}
       </Loaded>
@@ -36,19 +36,19 @@ export function Login({ refusal }: { refusal?: string }) {
   );
 }
 
-function Secrets({ hasAccounts }: { hasAccounts: boolean }) {
-  const [way, choose] = useState<"Account" | "Token">(hasAccounts ? "Account" : "Token");
+function CredentialsForm({ hasAccounts }: { hasAccounts: boolean }) {
+  const [method, choose] = useState<"Account" | "Token">(hasAccounts ? "Account" : "Token");
   const logIn = async (form: Values) => {
-    const proof =
-      way === "Token" ? { token: form("token").trim() } : { username: form("name"), password: form("password") };
-    await post("/v1/login", proof);
+    const credentials =
+      method === "Token" ? { token: form("token").trim() } : { username: form("name"), password: form("password") };
+    await post("/v1/login", credentials);
     changed();
   };
   return (
     <Card>
-      <Form key={way} run={logIn} foot={<Submit>Log in</Submit>}>
-        {hasAccounts && <Choice label="Login method" options={["Account", "Token"]} value={way} choose={choose} />}
-        {way === "Token" ? (
+      <Form key={method} run={logIn} foot={<Submit>Log in</Submit>}>
+        {hasAccounts && <Choice label="Login method" options={["Account", "Token"]} value={method} choose={choose} />}
+        {method === "Token" ? (
           <Field label="Token" name="token" type="password" placeholder="dunlin_…" required />
         ) : (
           <>

@@ -3,18 +3,18 @@
 import { useContext } from "preact/hooks";
 import { post, type Schemas } from "../api/client";
 import { useQuery } from "../api/query";
-import { href, setParams, useChoice, useParam } from "../app/place";
+import { href, setParams, useChoice, useParam } from "../app/router";
 import { Cluster } from "../app/session";
 import { byteRate, bytes, count, duration, plural, short, words } from "../text/format";
 import { Chart } from "../ui/Chart";
 import { Choice } from "../ui/Form";
 import { Icon } from "../ui/Icon";
-import { Card, Figures, Heading } from "../ui/Layout";
+import { Card, Heading, Stats } from "../ui/Layout";
 import { Loaded, Notice } from "../ui/States";
 import { Table } from "../ui/Table";
 import { Meter, Name, Sentence, Status, Tag } from "../ui/Text";
 
-type Whole = Schemas["GatheredOverview"];
+type ClusterOverview = Schemas["GatheredOverview"];
 
 const RANGE_SECONDS = { "5m": 300, "1h": 3600, "6h": 21_600, "24h": 86_400, "7d": 604_800 };
 
@@ -25,7 +25,7 @@ export function Overview() {
       <Loaded query={useContext(Cluster)} quiet="silent">
         {(cluster) => (
           <>
-            <Verdict cluster={cluster} />
+            <HealthSummary cluster={cluster} />
             <Totals totals={cluster.totals} />
             <History />
             <Brokers cluster={cluster} />
@@ -37,7 +37,7 @@ export function Overview() {
 }
 
 /** Returns the URL of the view with details of a problem. */
-function placeOf({ subject, name }: Schemas["Problem"]): string | undefined {
+function problemUrl({ subject, name }: Schemas["Problem"]): string | undefined {
   if (subject === "rule" || subject === "sink" || subject === "bridge") {
     return name ? href("/integration", { kind: subject, name }) : href("/rules");
   }
@@ -48,7 +48,7 @@ function placeOf({ subject, name }: Schemas["Problem"]): string | undefined {
   return subject === "clients" ? href("/clients", { order: "drops" }) : undefined;
 }
 
-function Verdict({ cluster: { problems, brokers, totals, standalone } }: { cluster: Whole }) {
+function HealthSummary({ cluster: { problems, brokers, totals, standalone } }: { cluster: ClusterOverview }) {
   if (problems.length === 0) {
     return (
       <Notice tone="good">
@@ -69,7 +69,7 @@ function Verdict({ cluster: { problems, brokers, totals, standalone } }: { clust
         {problems.map((problem) => (
           <li key={problem.title} class={problem.severity === "critical" ? "bad" : "warn"}>
             <Icon name="alert" />
-            <h3>{placeOf(problem) ? <a href={placeOf(problem)}>{problem.title}</a> : problem.title}</h3>
+            <h3>{problemUrl(problem) ? <a href={problemUrl(problem)}>{problem.title}</a> : problem.title}</h3>
             <p>
               <Sentence text={problem.detail} />
             </p>
@@ -84,7 +84,7 @@ function Verdict({ cluster: { problems, brokers, totals, standalone } }: { clust
 }
 
 function Totals({ totals }: { totals: Schemas["OverviewTotals"] }) {
-  const figures = {
+  const stats = {
     Connections: count(totals.connections),
     Sessions: count(totals.sessions),
     Subscriptions: count(totals.subscriptions),
@@ -93,7 +93,7 @@ function Totals({ totals }: { totals: Schemas["OverviewTotals"] }) {
     Queued: count(totals.queued_messages),
     Retained: count(totals.retained_messages),
   };
-  return <Figures figures={figures} />;
+  return <Stats stats={stats} />;
 }
 
 function History() {
@@ -156,7 +156,7 @@ function History() {
   );
 }
 
-function Share({ fill, text }: { fill: Schemas["Fill"] | undefined; text: (used: number) => string }) {
+function Usage({ fill, text }: { fill: Schemas["Fill"] | undefined; text: (used: number) => string }) {
   if (!fill) return <Name text={null} />;
   return (
     <span title={fill.max > 0 ? `of ${text(fill.max)}` : undefined}>
@@ -166,7 +166,7 @@ function Share({ fill, text }: { fill: Schemas["Fill"] | undefined; text: (used:
   );
 }
 
-function Brokers({ cluster }: { cluster: Whole }) {
+function Brokers({ cluster }: { cluster: ClusterOverview }) {
   const rows: (Partial<Schemas["BrokerLoad"]> & { name: string })[] = [
     ...cluster.brokers,
     ...cluster.silent.map(({ broker }) => ({ name: broker })),
@@ -205,13 +205,13 @@ function Brokers({ cluster }: { cluster: Whole }) {
             title: "Memory",
             kind: "number",
             minor: true,
-            cell: ({ usage }) => <Share fill={usage?.memory} text={bytes} />,
+            cell: ({ usage }) => <Usage fill={usage?.memory} text={bytes} />,
           },
           {
             title: "Disk",
             kind: "number",
             minor: true,
-            cell: ({ usage }) => <Share fill={usage?.disk} text={bytes} />,
+            cell: ({ usage }) => <Usage fill={usage?.disk} text={bytes} />,
           },
           { title: "Version", minor: true, cell: ({ version }) => version ?? "–" },
           {

@@ -71,7 +71,7 @@ export function visible(text: string): string {
 }
 
 /** Marks easily missed whitespace: tabs, newlines, and spaces that are repeated, at either end or next to a `/`. */
-export function blanks(text: string): string {
+export function markWhitespace(text: string): string {
   const marked = text.replace(/[\t\r\n]/g, (blank) => JSON.stringify(blank).slice(1, -1));
   return marked.replace(/(?<=^|\/) +| +(?=$|\/)| {2,}/g, (spaces) => "␣".repeat(spaces.length));
 }

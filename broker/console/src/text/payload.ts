@@ -88,6 +88,6 @@ export function numbersIn(data: Uint8Array, nameOf = (path: Path) => path.join("
 }
 
 /** Whether the payload is complete rather than truncated. */
-export function isWhole({ base64, bytes }: { base64: string; bytes: number }): boolean {
+export function isComplete({ base64, bytes }: { base64: string; bytes: number }): boolean {
   return atob(base64).length === bytes;
 }

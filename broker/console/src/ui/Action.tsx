@@ -2,8 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { changed, messageOf, news } from "../api/client";
-import { type Role, useMay } from "../app/session";
+import { appEvents, changed, messageOf } from "../api/client";
+import { type Role, useHasRole } from "../app/session";
 import { Form, Submit, type Values } from "./Form";
 import { Icon, type IconName } from "./Icon";
 import { Notice } from "./States";
@@ -16,8 +16,8 @@ interface Toast {
 
 const TOAST_MS = 8000;
 
-export function tell(text: string, tone: Tone = "good"): void {
-  news.dispatchEvent(new CustomEvent<Toast>("toast", { detail: { text, tone } }));
+export function showToast(text: string, tone: Tone = "good"): void {
+  appEvents.dispatchEvent(new CustomEvent<Toast>("toast", { detail: { text, tone } }));
 }
 
 export function Toasts() {
@@ -29,8 +29,8 @@ export function Toasts() {
       clearTimeout(timer);
       timer = window.setTimeout(() => setToast(undefined), TOAST_MS);
     };
-    news.addEventListener("toast", show);
-    return () => news.removeEventListener("toast", show);
+    appEvents.addEventListener("toast", show);
+    return () => appEvents.removeEventListener("toast", show);
   }, []);
   return (
     <div class="toasts" aria-live="polite">
@@ -44,7 +44,7 @@ export function Toasts() {
 }
 
 /** Builds the success message for a replicated change, noting if a broker has not applied it yet. */
-export function inForce(text: string): (answer: { enforced: boolean }) => string {
+export function appliedMessage(text: string): (answer: { enforced: boolean }) => string {
   return ({ enforced }) =>
     enforced ? text : `${text} A broker has not confirmed the change yet and will apply it when it catches up.`;
 }
@@ -74,12 +74,12 @@ interface ButtonProps {
   /** Shows this instead of the label. */
   icon?: IconName;
   /** The minimum role required to see the button. */
-  least?: Role;
+  minRole?: Role;
   danger?: boolean;
 }
 
-function Button({ label, icon, least = "viewer", danger, onClick }: ButtonProps & { onClick: () => void }) {
-  if (!useMay(least)) return null;
+function Button({ label, icon, minRole = "viewer", danger, onClick }: ButtonProps & { onClick: () => void }) {
+  if (!useHasRole(minRole)) return null;
   const classes = [icon && "icon", danger && "danger"].filter(Boolean).join(" ");
   return (
     <button type="button" class={classes} aria-label={icon && label} title={icon && label} onClick={onClick}>
@@ -91,7 +91,7 @@ function Button({ label, icon, least = "viewer", danger, onClick }: ButtonProps 
 type Done<T> = string | ((answer: T) => string);
 
 function finish<T>(answer: T, done: Done<T> | undefined): void {
-  if (done) tell(typeof done === "string" ? done : done(answer));
+  if (done) showToast(typeof done === "string" ? done : done(answer));
   changed();
 }
 
@@ -100,7 +100,7 @@ export function Action<T>({ run, done, ...button }: ButtonProps & { run: () => P
   const act = () =>
     run().then(
       (answer) => finish(answer, done),
-      (error: unknown) => tell(messageOf(error), "bad"),
+      (error: unknown) => showToast(messageOf(error), "bad"),
     );
   return <Button {...button} onClick={act} />;
 }
@@ -146,7 +146,7 @@ export function FormAction<T>({ submit, run, done, children, ...button }: FormAc
 export function Copy({ label, text }: { label: string; text: string }) {
   // The clipboard API is unavailable over plain HTTP.
   const copy = async () => navigator.clipboard.writeText(text);
-  const done = () => tell("Copied.");
-  const refused = () => tell("Cannot access the clipboard. Select the text and copy it manually.", "warn");
+  const done = () => showToast("Copied.");
+  const refused = () => showToast("Cannot access the clipboard. Select the text and copy it manually.", "warn");
   return <Button label={label} onClick={() => copy().then(done, refused)} />;
 }

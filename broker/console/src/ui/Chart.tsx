@@ -13,7 +13,7 @@ export interface ChartProps {
   lines: Record<string, (number | null)[]>;
   format: (value: number) => string;
   /** Whether the y-axis fits the data instead of starting at zero. */
-  isFree?: boolean;
+  autoScale?: boolean;
 }
 
 const HEIGHT = 150;
@@ -25,7 +25,7 @@ function firstValue(lines: ChartProps["lines"]): number {
   return Math.min(...firsts);
 }
 
-function optionsOf(element: HTMLElement, lines: number, { format, isFree }: ChartProps): uPlot.Options {
+function optionsOf(element: HTMLElement, lines: number, { format, autoScale }: ChartProps): uPlot.Options {
   const colour = (name: string) => getComputedStyle(element).getPropertyValue(name).trim();
   const font = `11px ${getComputedStyle(element).fontFamily}`;
   const axis = {
@@ -39,8 +39,8 @@ function optionsOf(element: HTMLElement, lines: number, { format, isFree }: Char
     return {
       stroke,
       width: 1.5,
-      fill: lines === 1 && !isFree ? `${stroke}14` : undefined,
-      points: { show: (plot: uPlot) => isFree || plot.data[0].length < 3, size: 5, fill: stroke },
+      fill: lines === 1 && !autoScale ? `${stroke}14` : undefined,
+      points: { show: (plot: uPlot) => autoScale || plot.data[0].length < 3, size: 5, fill: stroke },
     };
   });
   const tick = (at: number, step: number) =>
@@ -53,7 +53,7 @@ function optionsOf(element: HTMLElement, lines: number, { format, isFree }: Char
     cursor: { y: false, drag: { x: false } },
     scales: {
       x: { range: (_plot, min, max) => [Math.min(min, max - SPAN_SECONDS_MIN), max] },
-      y: isFree ? {} : { range: (_plot, _min, max) => [0, max > 0 ? max * 1.15 : 1] },
+      y: autoScale ? {} : { range: (_plot, _min, max) => [0, max > 0 ? max * 1.15 : 1] },
     },
     series: [{}, ...series],
     axes: [

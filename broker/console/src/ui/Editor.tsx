@@ -2,7 +2,7 @@
 
 import { useEffect, useRef } from "preact/hooks";
 import { useQuery } from "../api/query";
-import { setParams } from "../app/place";
+import { setParams } from "../app/router";
 import type { Language } from "./codeMirror";
 import { Notice } from "./States";
 import { Sentence } from "./Text";
@@ -35,13 +35,13 @@ export function Editor({ language, param, first }: { language: Language; param: 
   );
 }
 
-interface MistakeProps {
+interface EditorErrorProps {
   mistake?: { line?: number | null; column?: number | null; message: string } | null;
   /** The error from a failed validation request. */
   error?: string;
 }
 
-export function Mistake({ mistake, error }: MistakeProps) {
+export function EditorError({ mistake, error }: EditorErrorProps) {
   const place = mistake?.line ? `Line ${mistake.line}, column ${mistake.column}: ` : "";
   const text = mistake ? place + mistake.message : error;
   return text ? (

@@ -3,7 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import { changed, messageOf } from "../api/client";
-import { type Params, setParams, useParam, withParams } from "../app/place";
+import { type Params, setParams, useParam, withParams } from "../app/router";
 import { Notice } from "./States";
 import { Sentence } from "./Text";
 
@@ -53,7 +53,7 @@ export function Form({ run, foot, inline, children }: FormProps) {
 }
 
 /** Navigates to the current view with updated parameters. */
-export function ask(params: Params): void {
+export function submitQuery(params: Params): void {
   const asked = withParams(params);
   // Resubmitting the same query refreshes its result.
   if (asked === withParams({})) changed();
@@ -61,7 +61,7 @@ export function ask(params: Params): void {
 }
 
 /** A form whose fields become parameters of the view's URL. */
-export function Question({
+export function QueryForm({
   names,
   submit,
   children,
@@ -70,7 +70,7 @@ export function Question({
   submit: string;
   children: ComponentChildren;
 }) {
-  const run = (values: Values) => ask(Object.fromEntries(names.map((name) => [name, values(name)])));
+  const run = (values: Values) => submitQuery(Object.fromEntries(names.map((name) => [name, values(name)])));
   return (
     <Form key={location.hash} inline run={run} foot={<Submit>{submit}</Submit>}>
       {children}
@@ -151,7 +151,7 @@ export function Select({
   );
 }
 
-export function Tick({ label, name, initial }: { label: string; name: string; initial?: boolean }) {
+export function Checkbox({ label, name, initial }: { label: string; name: string; initial?: boolean }) {
   return (
     <label class="tick">
       <input type="checkbox" name={name} defaultChecked={initial} />

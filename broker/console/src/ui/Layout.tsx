@@ -1,7 +1,7 @@
 // Page layout components.
 
 import type { ComponentChildren } from "preact";
-import { href } from "../app/place";
+import { href } from "../app/router";
 
 interface HeadingProps {
   title: ComponentChildren;
@@ -47,7 +47,7 @@ export function Card({ title, tools, children }: CardProps) {
 }
 
 /** A description list that omits rows without a value. */
-export function Facts({ rows }: { rows: Record<string, ComponentChildren> }) {
+export function DescriptionList({ rows }: { rows: Record<string, ComponentChildren> }) {
   const given = Object.entries(rows).filter(([, value]) => value != null && value !== false && value !== "");
   return (
     <dl class="facts">
@@ -62,10 +62,10 @@ export function Facts({ rows }: { rows: Record<string, ComponentChildren> }) {
 }
 
 /** A row of large numbers. */
-export function Figures({ figures }: { figures: Record<string, ComponentChildren> }) {
+export function Stats({ stats }: { stats: Record<string, ComponentChildren> }) {
   return (
     <dl class="figures">
-      {Object.entries(figures).map(([name, value]) => (
+      {Object.entries(stats).map(([name, value]) => (
         <div key={name}>
           <dt>{name}</dt>
           <dd>{value}</dd>

@@ -5,7 +5,7 @@ import { post, type Schemas } from "../api/client";
 import { useQuery } from "../api/query";
 import { download } from "../text/download";
 import { bytes, visible } from "../text/format";
-import { asText, bestForm, fromBase64, hex, hexDump, indented, isWhole, type PayloadForm } from "../text/payload";
+import { asText, bestForm, fromBase64, hex, hexDump, indented, isComplete, type PayloadForm } from "../text/payload";
 import { Choice } from "./Form";
 import { Scroll } from "./Layout";
 import { Name } from "./Text";
@@ -24,7 +24,7 @@ export function Code({ label, text }: { label: string; text: string }) {
 
 /** Keeps the previous result while the topic's next payload is decoded. */
 function useDecoded(topic: string | null | undefined, payload: Schemas["Payload"], isWanted: boolean) {
-  const request = topic && isWanted && isWhole(payload) && { topic, payload_base64: payload.base64 };
+  const request = topic && isWanted && isComplete(payload) && { topic, payload_base64: payload.base64 };
   const { data, error } = useQuery(async () => (request ? post("/v1/schemas/decode", request) : null), request);
   const last = useRef({ topic, data });
   if (data !== undefined || error || last.current.topic !== topic) last.current = { topic, data };

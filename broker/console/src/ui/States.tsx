@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useContext } from "preact/hooks";
 import type { Schemas } from "../api/client";
 import type { Live, Pages } from "../api/query";
-import { Caller, type Role, useMay } from "../app/session";
+import { Caller, type Role, useHasRole } from "../app/session";
 import { duration, plural } from "../text/format";
 import { Icon } from "./Icon";
 import { Sentence, Status, type Tone } from "./Text";
@@ -27,7 +27,7 @@ export function Notice({ tone, children }: { tone: Tone; children: ComponentChil
   );
 }
 
-export function Silent({ brokers }: { brokers: Schemas["SilentBroker"][] }) {
+export function UnreachableBrokers({ brokers }: { brokers: Schemas["SilentBroker"][] }) {
   if (brokers.length === 0) return null;
   return (
     <Notice tone="warn">
@@ -36,7 +36,7 @@ export function Silent({ brokers }: { brokers: Schemas["SilentBroker"][] }) {
   );
 }
 
-function silentIn(data: unknown): Schemas["SilentBroker"][] {
+function unreachableIn(data: unknown): Schemas["SilentBroker"][] {
   return (data as { silent?: Schemas["SilentBroker"][] } | null | undefined)?.silent ?? [];
 }
 
@@ -60,7 +60,7 @@ export function Loaded<T>({ query, quiet, children }: LoadedProps<T>) {
           </button>
         </Notice>
       )}
-      {!quiet && <Silent brokers={silentIn(data)} />}
+      {!quiet && <UnreachableBrokers brokers={unreachableIn(data)} />}
       {data !== undefined ? children(data) : !error && <div class="loading" role="status" aria-label="Loading" />}
       {(back || forward) && (
         <div class="pager">
@@ -76,11 +76,11 @@ export function Loaded<T>({ query, quiet, children }: LoadedProps<T>) {
   );
 }
 
-export function NeedsRole({ least, what, children }: { least: Role; what: string; children: ComponentChildren }) {
+export function NeedsRole({ minRole, what, children }: { minRole: Role; what: string; children: ComponentChildren }) {
   const { role } = useContext(Caller);
-  if (useMay(least)) return <>{children}</>;
+  if (useHasRole(minRole)) return <>{children}</>;
   return (
-    <Empty title={`${what} requires the ${least} role`}>Your role is {role}. Ask an administrator for access.</Empty>
+    <Empty title={`${what} requires the ${minRole} role`}>Your role is {role}. Ask an administrator for access.</Empty>
   );
 }
 
@@ -115,7 +115,7 @@ export function LiveNotices<T>({ live }: { live: Live<T> }) {
           <Sentence text={live.error} />
         </Notice>
       )}
-      <Silent brokers={live.silent} />
+      <UnreachableBrokers brokers={live.silent} />
       {live.gapMs > 0 && (
         <Notice tone="warn">
           The browser or the network delayed updates, so {duration(live.gapMs / 1000)} of traffic is missing from this

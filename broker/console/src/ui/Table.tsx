@@ -9,7 +9,7 @@ export interface Column<T> {
   /** Hides the column on narrow screens. */
   minor?: boolean;
   /** Makes the title a button that sorts by this column. */
-  order?: { isOn: boolean; way: "ascending" | "descending"; choose: () => void };
+  order?: { isOn: boolean; direction: "ascending" | "descending"; choose: () => void };
 }
 
 interface TableProps<T> {
@@ -35,7 +35,7 @@ export function Table<T>({ label, rows, columns, id, isChosen, empty }: TablePro
               <th
                 key={column.title}
                 class={classOf(column)}
-                aria-sort={column.order?.isOn ? column.order.way : undefined}
+                aria-sort={column.order?.isOn ? column.order.direction : undefined}
               >
                 {column.order ? (
                   <button type="button" onClick={column.order.choose}>

@@ -1,8 +1,8 @@
 // Inline text components. Always render client-supplied text with `Name`.
 
 import type { ComponentChildren } from "preact";
-import { href } from "../app/place";
-import { blanks, count, relative, stamp, visible } from "../text/format";
+import { href } from "../app/router";
+import { count, markWhitespace, relative, stamp, visible } from "../text/format";
 
 export type Tone = "good" | "warn" | "bad" | "info" | "plain";
 
@@ -12,7 +12,8 @@ const NAME_CHARACTERS_MAX = 200;
 export function Name({ text, none = "–" }: { text: string | null | undefined; none?: string }) {
   if (text == null) return <span class="faint">{none}</span>;
   if (text === "") return <span class="faint">(empty)</span>;
-  const shown = blanks(visible(text.slice(0, NAME_CHARACTERS_MAX))) + (text.length > NAME_CHARACTERS_MAX ? "…" : "");
+  const shown =
+    markWhitespace(visible(text.slice(0, NAME_CHARACTERS_MAX))) + (text.length > NAME_CHARACTERS_MAX ? "…" : "");
   return (
     <bdi class="name" title={shown.length > 24 ? shown : undefined}>
       {shown}

@@ -8,7 +8,7 @@ import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import { expect, type Page } from "@playwright/test";
 import { connectAsync, type IClientOptions, type MqttClient } from "mqtt";
-import type { Answer, Body, PostPath, Schemas } from "../../src/api/client";
+import type { ApiResponse, Body, PostPath, Schemas } from "../../src/api/client";
 
 export const ROOT = resolve(import.meta.dirname, "../../../..");
 const BINARIES = resolve(ROOT, process.env.BINARIES ?? "target/debug");
@@ -112,7 +112,7 @@ export class Cluster {
   }
 
   /** Calls the admin API as an administrator. */
-  async post<P extends PostPath>(path: P, body: Body<P>): Promise<Answer<P>> {
+  async post<P extends PostPath>(path: P, body: Body<P>): Promise<ApiResponse<P>> {
     const headers = { Authorization: `Bearer ${this.token("administrator")}`, "Content-Type": "application/json" };
     let text = "";
     await retried(async () => {

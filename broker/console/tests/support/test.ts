@@ -50,7 +50,7 @@ export function repeatUntil(step: () => Promise<unknown>, shown: Locator): Promi
 }
 
 /** Fills in the open dialog's fields by label and submits it. */
-export async function answer(page: Page, submit: string, fields: Record<string, string> = {}): Promise<void> {
+export async function submitDialog(page: Page, submit: string, fields: Record<string, string> = {}): Promise<void> {
   const dialog = page.getByRole("dialog");
   for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(text);
   await button(dialog, submit).click();

@@ -1,7 +1,7 @@
 import { get, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { stamp } from "../../text/format";
-import { Action, FormAction, inForce } from "../../ui/Action";
+import { Action, appliedMessage, FormAction } from "../../ui/Action";
 import { Field, Select, type Values } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
@@ -28,11 +28,11 @@ export function Ban({ value }: { value?: string }) {
   return (
     <FormAction
       label={value ? "Ban" : "Add a ban"}
-      least="operator"
+      minRole="operator"
       danger={Boolean(value)}
       submit="Ban"
       run={ban}
-      done={inForce("Ban added.")}
+      done={appliedMessage("Ban added.")}
     >
       <p>
         Every broker disconnects and refuses {value ? <Name text={value} /> : "these clients"} until the ban expires.
@@ -81,9 +81,9 @@ export function Bans() {
                 cell: ({ kind, value }) => (
                   <Action
                     label="Unban"
-                    least="operator"
+                    minRole="operator"
                     run={() => post("/v1/bans/remove", { kind, value })}
-                    done={inForce("Ban removed.")}
+                    done={appliedMessage("Ban removed.")}
                   />
                 ),
               },

@@ -2,16 +2,16 @@
 
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href, useParam } from "../../app/place";
+import { href, useParam } from "../../app/router";
 import { bytes, count, duration, plural, words } from "../../text/format";
 import { FormAction } from "../../ui/Action";
-import { Tick } from "../../ui/Form";
-import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Checkbox } from "../../ui/Form";
+import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
 import { Empty, Loaded, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Count, Name, RecordLink, Time } from "../../ui/Text";
+import { EffectivePermissions } from "../access-control/EffectivePermissions";
 import { Expiry, Revoke } from "../Certificates";
-import { Effective } from "../rights/Effective";
 import { Unsubscribe } from "../topics/Subscriptions";
 import { Ban } from "./Bans";
 import { delayOf, Presence } from "./Clients";
@@ -61,7 +61,7 @@ function Disconnect({ id }: { id: string }) {
   return (
     <FormAction
       label="Disconnect"
-      least="operator"
+      minRole="operator"
       submit="Disconnect"
       run={(form) => post("/v1/all/clients/disconnect", { client_id: id, drop_will: !form("will") })}
       done={({ disconnected }) => (disconnected ? "Client disconnected." : "No reachable broker has this connection.")}
@@ -69,7 +69,7 @@ function Disconnect({ id }: { id: string }) {
       <p>
         <Name text={id} /> keeps its session and can reconnect immediately.
       </p>
-      <Tick label="Publish the will message" name="will" initial />
+      <Checkbox label="Publish the will message" name="will" initial />
     </FormAction>
   );
 }
@@ -78,7 +78,7 @@ function Delete({ client: { client_id, queued_messages } }: { client: Detail }) 
   return (
     <FormAction
       label="Delete session"
-      least="operator"
+      minRole="operator"
       danger
       submit="Delete"
       run={() => post("/v1/clients/delete", { client_id })}
@@ -94,7 +94,7 @@ function Delete({ client: { client_id, queued_messages } }: { client: Detail }) 
 
 function Session({ client }: { client: Detail }) {
   const counters = client.connection?.counters;
-  const figures = {
+  const stats = {
     ...(counters && {
       "Messages in": count(counters.messages_in),
       "Messages out": count(counters.messages_out),
@@ -114,19 +114,19 @@ function Session({ client }: { client: Detail }) {
           <a href={href("/trace", { client: client.client_id })}>trace</a> shows the topic and the rule.
         </Notice>
       )}
-      <Figures figures={figures} />
+      <Stats stats={stats} />
       <div class="split">
         <div class="stack">
           <Timeline clientId={client.client_id} />
-          <Filters client={client} />
+          <ClientSubscriptions client={client} />
           <Queue client={client} />
-          <Effective username={client.username} clientId={client.client_id} />
+          <EffectivePermissions username={client.username} clientId={client.client_id} />
         </div>
         <div class="stack">
-          <About client={client} />
+          <SessionDetails client={client} />
           {certificate && (
             <Card title="Certificate" tools={<Revoke certificate={certificate} />}>
-              <Facts
+              <DescriptionList
                 rows={{
                   Subject: <Name text={certificate.subject} />,
                   Issuer: <Name text={certificate.issuer} />,
@@ -143,12 +143,12 @@ function Session({ client }: { client: Detail }) {
   );
 }
 
-function About({ client }: { client: Detail }) {
+function SessionDetails({ client }: { client: Detail }) {
   const { connection, session_expiry_seconds: expiry, username, source, groups } = client;
   const drops = Object.entries(client.drops).filter(([, number]) => number > 0);
   return (
     <Card title="Session">
-      <Facts
+      <DescriptionList
         rows={{
           User:
             username && !source ? (
@@ -176,7 +176,7 @@ function About({ client }: { client: Detail }) {
           "In flight": connection && `${count(connection.in_flight)} of ${count(connection.in_flight_max)}`,
           Unsent: connection && bytes(connection.unsent_bytes),
           Storage: client.durable ? "durable (replicated)" : "in memory (one broker)",
-          "Session expiry": client.expires_at ? <Time seconds={client.expires_at} /> : endOf(expiry),
+          "Session expiry": client.expires_at ? <Time seconds={client.expires_at} /> : formatExpiry(expiry),
           Will: client.will_topic && <Name text={client.will_topic} />,
           Drops: drops.map(([reason, number]) => `${words(reason)}: ${count(number)}`).join(", "),
         }}
@@ -185,12 +185,12 @@ function About({ client }: { client: Detail }) {
   );
 }
 
-function endOf(expirySeconds: number): string {
+function formatExpiry(expirySeconds: number): string {
   if (expirySeconds === NEVER) return "never";
   return expirySeconds === 0 ? "on disconnect" : `${duration(expirySeconds)} after disconnect`;
 }
 
-function Filters({ client }: { client: Detail }) {
+function ClientSubscriptions({ client }: { client: Detail }) {
   const cut = client.filters.length < client.subscriptions;
   return (
     <Card

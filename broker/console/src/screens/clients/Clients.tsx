@@ -2,7 +2,7 @@
 
 import { post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
-import { href, setParams, useChoice, useParam } from "../../app/place";
+import { href, setParams, useChoice, useParam } from "../../app/router";
 import { downloadCsv } from "../../text/download";
 import { duration, plural } from "../../text/format";
 import { Choice, Search } from "../../ui/Form";
@@ -35,7 +35,7 @@ export function Clients() {
   const by = (key: typeof order) =>
     ({
       isOn: order === key,
-      way: key === "id" ? "ascending" : "descending",
+      direction: key === "id" ? "ascending" : "descending",
       choose: () => setParams({ order: key }),
     }) as const;
   const save = () =>

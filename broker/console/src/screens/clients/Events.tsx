@@ -2,7 +2,7 @@
 
 import { get, post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
-import { setParams, useChoice, useParam } from "../../app/place";
+import { setParams, useChoice, useParam } from "../../app/router";
 import { count, duration, stamp } from "../../text/format";
 import { Choice, Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";

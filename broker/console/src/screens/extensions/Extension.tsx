@@ -3,14 +3,14 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { useParam } from "../../app/place";
+import { useParam } from "../../app/router";
 import { bytes, count, micros, plural, short } from "../../text/format";
-import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
 import { Empty, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Count, Name, Sentence, Tag, Time, type Tone } from "../../ui/Text";
-import { Origin } from "../rights/Records";
-import { State, timeOfCall } from "./ExtensionList";
+import { Origin } from "../access-control/Records";
+import { State, timePerCall } from "./ExtensionList";
 
 type Detail = Schemas["GatheredExtensionDetail"];
 
@@ -31,12 +31,12 @@ export function Extension() {
         above={["/extensions", "Extensions"]}
         badges={query.data && <State of={query.data.summary} />}
       />
-      <Loaded query={query}>{(detail) => <Parts detail={detail} />}</Loaded>
+      <Loaded query={query}>{(detail) => <Details detail={detail} />}</Loaded>
     </>
   );
 }
 
-function Parts({ detail }: { detail: Detail }) {
+function Details({ detail }: { detail: Detail }) {
   const { name, problem, last_error, tally, queue } = detail.summary;
   return (
     <>
@@ -45,10 +45,10 @@ function Parts({ detail }: { detail: Detail }) {
           <Sentence text={problem} />
         </Notice>
       )}
-      <Figures
-        figures={{
+      <Stats
+        stats={{
           Calls: count(tally.calls),
-          "Time per call": timeOfCall(tally),
+          "Time per call": timePerCall(tally),
           "Fuel per call": tally.calls ? short(tally.fuel / tally.calls) : "–",
           Refused: count(tally.refusals),
           Failed: <Count value={tally.failures} tone="warn" />,
@@ -60,7 +60,7 @@ function Parts({ detail }: { detail: Detail }) {
         <div class="stack">
           {last_error && (
             <Card title="Last failure">
-              <Facts
+              <DescriptionList
                 rows={{ Time: <Time seconds={last_error.at} />, Reason: <Sentence text={last_error.message} /> }}
               />
             </Card>
@@ -93,7 +93,7 @@ function Log({ name, dropped }: { name: string; dropped: number }) {
   );
   return (
     <Card title="Log" tools={tools}>
-      <NeedsRole least="operator" what="The log">
+      <NeedsRole minRole="operator" what="The log">
         {looks > 0 ? (
           <Lines name={name} look={looks} />
         ) : (
@@ -152,7 +152,7 @@ function Settings({ detail }: { detail: Detail }) {
   const seesMessages = summary.hooks.some((hook) => hook === "publish" || hook === "deliver");
   return (
     <Card title="Settings">
-      <Facts
+      <DescriptionList
         rows={{
           Origin: <Origin source={summary} />,
           Module: <Name text={summary.digest || null} />,

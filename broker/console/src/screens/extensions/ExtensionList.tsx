@@ -2,7 +2,7 @@
 
 import { get, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href } from "../../app/place";
+import { href } from "../../app/router";
 import { micros } from "../../text/format";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
@@ -24,7 +24,7 @@ export function ExtensionLink({ name }: { name: string }) {
   );
 }
 
-export function timeOfCall(tally: Tally): string {
+export function timePerCall(tally: Tally): string {
   return tally.calls ? micros(tally.micros / tally.calls) : "–";
 }
 
@@ -48,7 +48,7 @@ export function ExtensionList() {
               { title: "State", cell: (row) => <State of={row} /> },
               { title: "Hooks", kind: "prose", minor: true, cell: ({ hooks }) => hooks.join(", ") },
               { title: "Calls", kind: "number", minor: true, cell: ({ tally }) => <Count value={tally.calls} /> },
-              { title: "Time per call", kind: "number", minor: true, cell: ({ tally }) => timeOfCall(tally) },
+              { title: "Time per call", kind: "number", minor: true, cell: ({ tally }) => timePerCall(tally) },
               { title: "Refused", kind: "number", minor: true, cell: ({ tally }) => <Count value={tally.refusals} /> },
               { title: "Failed", kind: "number", cell: ({ tally }) => <Count value={tally.failures} tone="warn" /> },
               {

@@ -3,18 +3,18 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href, setParams, useParam } from "../../app/place";
+import { href, setParams, useParam } from "../../app/router";
 import { count, plural } from "../../text/format";
 import { indented } from "../../text/payload";
 import { Copy, Dialog, FormAction } from "../../ui/Action";
 import { Choice } from "../../ui/Form";
-import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
 import { Code, Payload, PayloadLine } from "../../ui/Payload";
 import { Empty, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { ClientLink, Count, Name, Sentence, Tag, Time } from "../../ui/Text";
-import { Origin } from "../rights/Records";
-import { FORMATS } from "./Draft";
+import { Origin } from "../access-control/Records";
+import { FORMATS } from "./SchemaEditor";
 import { State } from "./SchemaList";
 
 type Detail = Schemas["GatheredSchemaDetail"];
@@ -40,12 +40,12 @@ export function Schema() {
       >
         {data && <Copy label="Copy as manifest" text={data.manifest} />}
       </Heading>
-      <Loaded query={query}>{(detail) => <Parts detail={detail} />}</Loaded>
+      <Loaded query={query}>{(detail) => <Details detail={detail} />}</Loaded>
     </>
   );
 }
 
-function Parts({ detail }: { detail: Detail }) {
+function Details({ detail }: { detail: Detail }) {
   const { name, problem, tally, flagged, on_failure, topics } = detail.summary;
   const keepsFlagged = on_failure === "flagged" || flagged > 0;
   return (
@@ -55,8 +55,8 @@ function Parts({ detail }: { detail: Detail }) {
           <Sentence text={problem} />
         </Notice>
       )}
-      <Figures
-        figures={{
+      <Stats
+        stats={{
           Passed: count(tally.passed),
           Failed: <Count value={tally.failed} tone="warn" />,
           ...(keepsFlagged && { "To review": count(flagged) }),
@@ -70,7 +70,7 @@ function Parts({ detail }: { detail: Detail }) {
         </div>
         <div class="stack">
           <Card title="Settings">
-            <Facts
+            <DescriptionList
               rows={{
                 Origin: <Origin source={detail.summary} />,
                 Topics: <Name text={topics.join(", ") || null} none="none (used only by rules)" />,
@@ -176,7 +176,7 @@ function Flagged({ name, total }: { name: string; total: number }) {
   const discard = total > 0 && (
     <FormAction
       label="Discard"
-      least="administrator"
+      minRole="administrator"
       danger
       submit="Discard"
       run={() => post("/v1/schemas/flagged/discard", { name })}
@@ -189,9 +189,9 @@ function Flagged({ name, total }: { name: string; total: number }) {
     <Card title="Flagged messages" tools={discard}>
       {total === 0 && <Empty title="Nothing to review" />}
       {total > 0 && (
-        <NeedsRole least="operator" what="Payload access">
+        <NeedsRole minRole="operator" what="Payload access">
           {isShown ? (
-            <Oldest name={name} />
+            <FlaggedTable name={name} />
           ) : (
             <Empty title={plural(total, "flagged message")}>
               <button type="button" onClick={() => setShown(true)}>
@@ -205,7 +205,7 @@ function Flagged({ name, total }: { name: string; total: number }) {
   );
 }
 
-function Oldest({ name }: { name: string }) {
+function FlaggedTable({ name }: { name: string }) {
   const [shown, show] = useState<Schemas["FlaggedMessage"]>();
   return (
     <>
@@ -234,7 +234,7 @@ function Oldest({ name }: { name: string }) {
       </Loaded>
       {shown && (
         <Dialog title="Flagged message" close={() => show(undefined)}>
-          <Facts rows={{ Topic: <Name text={shown.topic} />, Reason: <Sentence text={shown.reason} /> }} />
+          <DescriptionList rows={{ Topic: <Name text={shown.topic} />, Reason: <Sentence text={shown.reason} /> }} />
           <Payload topic={shown.topic} payload={shown.payload} />
         </Dialog>
       )}

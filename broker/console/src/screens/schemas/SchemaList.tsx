@@ -2,7 +2,7 @@
 
 import { get, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href } from "../../app/place";
+import { href } from "../../app/router";
 import { download } from "../../text/download";
 import { Action } from "../../ui/Action";
 import { Card } from "../../ui/Layout";
@@ -30,7 +30,7 @@ async function saveAsyncApi() {
 export function SchemaList() {
   const query = useQuery(() => get("/v1/schemas"), [], 3000);
   const tools = Boolean(query.data?.schemas.length) && (
-    <Action label="Download AsyncAPI" least="viewer" run={saveAsyncApi} />
+    <Action label="Download AsyncAPI" minRole="viewer" run={saveAsyncApi} />
   );
   return (
     <Card tools={tools}>

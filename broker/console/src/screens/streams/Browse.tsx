@@ -2,19 +2,19 @@
 
 import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
-import { setParams, useParam, withParams } from "../../app/place";
-import { useMay } from "../../app/session";
+import { setParams, useParam, withParams } from "../../app/router";
+import { useHasRole } from "../../app/session";
 import { bytes, stamp } from "../../text/format";
 import { Dialog } from "../../ui/Action";
-import { ask, Choice, Field, Form, Submit, type Values } from "../../ui/Form";
+import { Choice, Field, Form, Submit, submitQuery, type Values } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { PayloadLine } from "../../ui/Payload";
 import { Empty, Loaded, NeedsRole } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { ClientLink, Name, Time } from "../../ui/Text";
 import { Content } from "../topics/Messages";
+import { START_FORMS, toStart, toTyped } from "./position";
 import { type Selection, Series } from "./Series";
-import { START_FORMS, toStart, toTyped } from "./start";
 
 const PAGE = { limit: 25, payload_bytes_max: 16_384 };
 const OPENED_BYTES_MAX = 1 << 20;
@@ -43,7 +43,7 @@ export function Browse({ name }: { name: string }) {
     <>
       <Selector {...selection} />
       <Card title="Chart">
-        <NeedsRole least="operator" what="Charting payload values">
+        <NeedsRole minRole="operator" what="Charting payload values">
           <Series selection={selection} samples={pages.data?.messages ?? []} />
         </NeedsRole>
       </Card>
@@ -52,8 +52,8 @@ export function Browse({ name }: { name: string }) {
       </Card>
       {open && (
         <Dialog title={`Message ${Number(open)}`} close={() => setParams({ open: null })}>
-          <NeedsRole least="operator" what="Payload access">
-            <Opened name={name} id={Number(open)} />
+          <NeedsRole minRole="operator" what="Payload access">
+            <MessageDetails name={name} id={Number(open)} />
           </NeedsRole>
         </Dialog>
       )}
@@ -63,13 +63,13 @@ export function Browse({ name }: { name: string }) {
 
 function Selector({ start, end, filter }: Selection) {
   const show = (form: Values) =>
-    ask({ start: toStart(form("start")), end: toStart(form("end")), filter: form("filter") });
+    submitQuery({ start: toStart(form("start")), end: toStart(form("end")), filter: form("filter") });
   const ranges = (
     <Choice<string>
       label="Range"
       options={RANGES}
       value={end ? "other" : (start ?? "")}
-      choose={(start) => ask({ start, end: null })}
+      choose={(start) => submitQuery({ start, end: null })}
     />
   );
   return (
@@ -91,7 +91,7 @@ function Rows({ messages, more, next }: Schemas["StreamPage"]) {
   ) : (
     <Empty title="No messages">No stored message matches this time range and topic filter.</Empty>
   );
-  const mayLook = useMay("operator");
+  const canViewPayloads = useHasRole("operator");
   return (
     <Table
       label="Messages"
@@ -110,7 +110,7 @@ function Rows({ messages, more, next }: Schemas["StreamPage"]) {
         },
         { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
         { title: "Size", kind: "number", minor: true, cell: (row) => bytes(row.payload_bytes) },
-        mayLook && {
+        canViewPayloads && {
           title: "Payload",
           minor: true,
           cell: ({ payload }) => payload && <PayloadLine payload={payload} />,
@@ -120,7 +120,7 @@ function Rows({ messages, more, next }: Schemas["StreamPage"]) {
   );
 }
 
-function Opened({ name, id }: { name: string; id: number }) {
+function MessageDetails({ name, id }: { name: string; id: number }) {
   const request = { name, start: String(id - 1), end: String(id), payload_bytes_max: OPENED_BYTES_MAX };
   return (
     <Loaded query={useQuery(() => post("/v1/streams/read", request), request)}>

@@ -2,11 +2,11 @@
 
 import { type Body, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { useParam } from "../../app/place";
+import { useParam } from "../../app/router";
 import { micros, plural, precise, visible } from "../../text/format";
 import { fromBase64, numbersIn, type Path } from "../../text/payload";
 import { Chart } from "../../ui/Chart";
-import { ask, Choice, Field, Question } from "../../ui/Form";
+import { Choice, Field, QueryForm, submitQuery } from "../../ui/Form";
 import { Empty, Loaded, Notice } from "../../ui/States";
 
 export type Selection = Pick<Body<"/v1/streams/read">, "name" | "start" | "end" | "filter">;
@@ -32,12 +32,12 @@ export function Series({ selection, samples }: { selection: Selection; samples: 
   const options = offered.map((one) => [one, visible(one.replace("payload.", "").slice(0, 40))] as const);
   return (
     <>
-      <Question names={["value"]} submit="Chart">
+      <QueryForm names={["value"]} submit="Chart">
         <Field label="Value (SQL expression)" name="value" initial={value} placeholder="payload.temperature" />
-      </Question>
+      </QueryForm>
       {options.length > 0 && (
         <div class="padded">
-          <Choice label="Field to chart" options={options} value={value} choose={(value) => ask({ value })} />
+          <Choice label="Field to chart" options={options} value={value} choose={(value) => submitQuery({ value })} />
         </div>
       )}
       {value && <Lines request={{ ...selection, value }} />}
@@ -72,7 +72,7 @@ function Lines({ request }: { request: Body<"/v1/streams/series"> }) {
                   times={points.map(({ at_ms }) => at_ms / 1000)}
                   lines={isSpread ? { mean: line("mean"), max: line("max"), min: line("min") } : { "": line("mean") }}
                   format={precise}
-                  isFree
+                  autoScale
                 />
                 <p class="padded faint">
                   {plural(numbers, "value")} in intervals of {micros(step_ms * 1000)}. {without}

@@ -1,18 +1,18 @@
 // Stream details: size, consumer groups and messages.
 
 import { type Body, post, type Schemas } from "../../api/client";
-import { useParam } from "../../app/place";
+import { useParam } from "../../app/router";
 import { bytes, count, duration, plural } from "../../text/format";
 import { FormAction } from "../../ui/Action";
 import { Field } from "../../ui/Form";
-import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
 import { Empty, Loaded, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Count, Name, Sentence, Time } from "../../ui/Text";
 import { delayOf } from "../clients/Clients";
 import { Browse } from "./Browse";
+import { START_FORMS, toStart } from "./position";
 import { State, useStreams } from "./StreamList";
-import { START_FORMS, toStart } from "./start";
 
 type Contents = Schemas["StreamStatus"];
 
@@ -32,7 +32,7 @@ export function Stream() {
         {() =>
           status?.stream ? (
             <>
-              <Numbers stream={status.stream} />
+              <Statistics stream={status.stream} />
               <Groups name={name} groups={status.stream.groups} />
               <Browse name={name} />
               <Definition name={name} stream={status.stream} />
@@ -46,8 +46,8 @@ export function Stream() {
   );
 }
 
-function Numbers({ stream }: { stream: Contents }) {
-  const figures = {
+function Statistics({ stream }: { stream: Contents }) {
+  const stats = {
     Messages: count(stream.messages),
     Size: bytes(stream.bytes),
     Oldest: <Time seconds={stream.oldest_at} />,
@@ -61,7 +61,7 @@ function Numbers({ stream }: { stream: Contents }) {
           The stream is full and is refusing new messages. Increase its size limit or reduce its retention period.
         </Notice>
       )}
-      <Figures figures={figures} />
+      <Stats stats={stats} />
     </>
   );
 }
@@ -70,7 +70,7 @@ function Definition({ name, stream }: { name: string; stream: Contents }) {
   const age = stream.age_seconds_max;
   return (
     <Card title="Definition">
-      <Facts
+      <DescriptionList
         rows={{
           Topics: stream.topics.map((topic) => (
             <div key={topic}>
@@ -130,7 +130,7 @@ function Rewind({ name, group }: Body<"/v1/streams/groups/delete">) {
   return (
     <FormAction
       label="Rewind"
-      least="operator"
+      minRole="operator"
       submit="Rewind"
       run={(form) => post("/v1/streams/groups/rewind", { name, group, start: toStart(form("start")) })}
       done={({ lag }) => `The group has ${plural(lag, "message")} to read.`}
@@ -149,7 +149,7 @@ function Delete({ name, group }: Body<"/v1/streams/groups/delete">) {
     <FormAction
       label="Delete group"
       icon="bin"
-      least="administrator"
+      minRole="administrator"
       danger
       submit="Delete"
       run={() => post("/v1/streams/groups/delete", { name, group })}

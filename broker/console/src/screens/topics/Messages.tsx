@@ -3,13 +3,13 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useLive } from "../../api/query";
-import { href, setParams, useParam } from "../../app/place";
+import { href, setParams, useParam } from "../../app/router";
 import { duration, precise, visible } from "../../text/format";
 import { fromBase64, fromHex, numbersIn, toBase64 } from "../../text/payload";
-import { Dialog, tell } from "../../ui/Action";
+import { Dialog, showToast } from "../../ui/Action";
 import { Chart } from "../../ui/Chart";
-import { Choice, Field, Form, Question, Select, Submit, Tick, type Values } from "../../ui/Form";
-import { Card, Facts } from "../../ui/Layout";
+import { Checkbox, Choice, Field, Form, QueryForm, Select, Submit, type Values } from "../../ui/Form";
+import { Card, DescriptionList } from "../../ui/Layout";
 import { Payload, PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, LiveTools, NeedsRole } from "../../ui/States";
 import { Table } from "../../ui/Table";
@@ -29,13 +29,13 @@ export function useWatch(filter: string) {
 export function Messages() {
   const filter = useParam("filter");
   return (
-    <NeedsRole least="operator" what="Publishing or subscribing">
+    <NeedsRole minRole="operator" what="Publishing or subscribing">
       <div class="split">
         <div class="stack">
           <Card title="Subscribe">
-            <Question names={["filter"]} submit="Subscribe">
+            <QueryForm names={["filter"]} submit="Subscribe">
               <Field label="Topic filter" name="filter" initial={filter} placeholder="plant/+/temperature" required />
-            </Question>
+            </QueryForm>
           </Card>
           {filter ? (
             <Watch key={filter} filter={filter} />
@@ -108,7 +108,7 @@ export function Content(message: ContentProps) {
   const properties = message.user_properties?.map(([name, value]) => `${name}: ${value}`).join(", ");
   return (
     <>
-      <Facts
+      <DescriptionList
         rows={{
           Topic: <Name text={topic} />,
           Publisher: publisher && <ClientLink id={publisher} />,
@@ -147,7 +147,7 @@ export function NumberChart({ messages }: { messages: Message[] }) {
         times={recent.map(({ at_ms }) => at_ms / 1000)}
         lines={{ "": numbers.map((found) => found.get(field) ?? null) }}
         format={precise}
-        isFree
+        autoScale
       />
     </>
   );
@@ -172,7 +172,7 @@ function Publish() {
       content_type: form("type") || null,
       user_properties: propertiesIn(form("properties")),
     });
-    tell(warning ?? "Message published.", warning ? "warn" : "good");
+    showToast(warning ?? "Message published.", warning ? "warn" : "good");
   };
   return (
     <Card title="Publish">
@@ -182,7 +182,7 @@ function Publish() {
         <div class="row">
           <Select label="Encoding" name="form" options={["Text", "Hex"]} />
           <Select label="QoS" name="qos" options={["0", "1", "2"]} initial="1" />
-          <Tick label="Retain" name="retain" />
+          <Checkbox label="Retain" name="retain" />
         </div>
         <Field label="Content type" name="type" placeholder="application/json" />
         <Field label="User properties" name="properties" rows={2} placeholder="name=value" />

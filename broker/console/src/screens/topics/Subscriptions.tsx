@@ -2,7 +2,7 @@
 
 import { post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
-import { useParam, withParams } from "../../app/place";
+import { useParam, withParams } from "../../app/router";
 import { count } from "../../text/format";
 import { FormAction } from "../../ui/Action";
 import { Search } from "../../ui/Form";
@@ -17,7 +17,7 @@ export function Unsubscribe({ clientId, filter }: { clientId: string; filter: st
     <FormAction
       label="Delete subscription"
       icon="bin"
-      least="operator"
+      minRole="operator"
       danger
       submit="Delete"
       run={() => post("/v1/subscriptions/delete", { client_id: clientId, filter })}

@@ -3,12 +3,12 @@
 import { useEffect, useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery, viewId } from "../../api/query";
-import { href, setParams, useKept, useParam } from "../../app/place";
-import { useMay } from "../../app/session";
+import { href, setParams, useHistoryState, useParam } from "../../app/router";
+import { useHasRole } from "../../app/session";
 import { byteRate, bytes, count, plural, short, visible } from "../../text/format";
 import { Search } from "../../ui/Form";
 import { Icon } from "../../ui/Icon";
-import { Card, Facts } from "../../ui/Layout";
+import { Card, DescriptionList } from "../../ui/Layout";
 import { Payload, PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
@@ -21,7 +21,7 @@ type Node = Schemas["TopicNode"];
 const OPEN_MAX = 100;
 
 /** Returns a topic's ancestors. */
-function above(topic: string): string[] {
+function ancestors(topic: string): string[] {
   const levels = topic.split("/", OPEN_MAX).slice(0, -1);
   return levels.map((_, at) => levels.slice(0, at + 1).join("/"));
 }
@@ -30,8 +30,8 @@ export function Tree() {
   const search = useParam("search");
   const chosen = useParam("topic");
   const [id, setId] = useState(viewId);
-  const [open, setOpen] = useKept("branches", above(chosen));
-  const request = { id, open, search: search || null, payloads: useMay("operator") };
+  const [open, setOpen] = useHistoryState("branches", ancestors(chosen));
+  const request = { id, open, search: search || null, payloads: useHasRole("operator") };
   const tree = useQuery(() => post("/v1/topics/tree", request), id, 1000, "dialog");
   // Keep showing the previous tree until the new response arrives.
   useEffect(tree.retry, [open, search]);
@@ -60,7 +60,7 @@ export function Tree() {
               </Empty>
             ) : (
               <>
-                <Cut cut={cut} />
+                <TruncationNotice cut={cut} />
                 <Nodes nodes={nodes} open={open} toggle={toggle} chosen={chosen} isFlat={search !== ""} />
               </>
             )
@@ -72,7 +72,7 @@ export function Tree() {
   );
 }
 
-function Cut({ cut }: { cut: Schemas["TreeCut"] }) {
+function TruncationNotice({ cut }: { cut: Schemas["TreeCut"] }) {
   const notes = [
     cut.more && "Long lists are truncated. Use search to find the remaining topics.",
     cut.unlisted_messages > 0 &&
@@ -165,7 +165,7 @@ function Topic({ topic, node }: { topic: string; node?: Node }) {
   return (
     <div class="beside">
       <Card title="Topic" tools={tools}>
-        <Facts
+        <DescriptionList
           rows={{
             Name: <Name text={topic} />,
             "Last message": last && <Time ms={last.at_ms} />,
@@ -173,7 +173,7 @@ function Topic({ topic, node }: { topic: string; node?: Node }) {
             Retain: last?.retain && "yes",
           }}
         />
-        <NeedsRole least="operator" what="Payload access">
+        <NeedsRole minRole="operator" what="Payload access">
           <Values topic={topic} known={last?.payload} />
         </NeedsRole>
       </Card>

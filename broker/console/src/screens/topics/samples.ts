@@ -1,7 +1,7 @@
 // Converts live messages to samples for rule and schema tests.
 
 import type { Body, Schemas } from "../../api/client";
-import { isWhole } from "../../text/payload";
+import { isComplete } from "../../text/payload";
 
 export type Sample = NonNullable<Body<"/v1/rules/test">["messages"]>[number];
 
@@ -17,7 +17,7 @@ export function samplesOf(messages: Schemas["WatchedMessage"][], most: number): 
   const samples: Sample[] = [];
   let characters = 0;
   for (const { topic, client_id, qos, retain, payload, properties } of messages) {
-    if (!isWhole(payload)) continue;
+    if (!isComplete(payload)) continue;
     const user_properties = properties.user_properties as [string, string][];
     const sample = { topic, client_id: client_id ?? "", qos, retain, payload_base64: payload.base64, user_properties };
     characters += JSON.stringify(sample).length;

@@ -3,8 +3,8 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { words } from "../../text/format";
-import { FormAction, inForce } from "../../ui/Action";
-import { Field, Tick, type Values } from "../../ui/Form";
+import { appliedMessage, FormAction } from "../../ui/Action";
+import { Checkbox, Field, type Values } from "../../ui/Form";
 import { Icon } from "../../ui/Icon";
 import type { Kind } from "./Records";
 
@@ -22,7 +22,7 @@ const ACTIONS: Acl["action"][] = [
 ];
 
 export function confirmed(text: string): (answer: Schemas["RightsChanged"]) => string {
-  return ({ unconfirmed_brokers }) => inForce(text)({ enforced: unconfirmed_brokers.length === 0 });
+  return ({ unconfirmed_brokers }) => appliedMessage(text)({ enforced: unconfirmed_brokers.length === 0 });
 }
 
 function lines(text: string): string[] {
@@ -56,7 +56,7 @@ export function Edit({ kind, record }: { kind: Kind; record?: Stored }) {
   return (
     <FormAction
       label={record ? `Edit ${kind}` : `Add a ${kind}`}
-      least="administrator"
+      minRole="administrator"
       submit="Save"
       run={(form) => save(kind, form, record)}
       done={confirmed(`The ${kind} was saved.`)}
@@ -92,15 +92,17 @@ export function Edit({ kind, record }: { kind: Kind; record?: Stored }) {
             hint="For example, pump-*. Leave empty to allow any client ID."
           />
           <div class="row">
-            <Tick label="Suspended" name="disabled" initial={user?.disabled} />
-            {record?.logins.some((login) => login !== "certificate") && <Tick label="Remove password" name="remove" />}
+            <Checkbox label="Suspended" name="disabled" initial={user?.disabled} />
+            {record?.logins.some((login) => login !== "certificate") && (
+              <Checkbox label="Remove password" name="remove" />
+            )}
           </div>
         </>
       )}
       {kind === "role" && (
         <>
           <AclRows initial={role?.acls} />
-          <Tick label="Deny subscriptions with + or #" name="wildcards" initial={role?.denies_wildcards} />
+          <Checkbox label="Deny subscriptions with + or #" name="wildcards" initial={role?.denies_wildcards} />
         </>
       )}
     </FormAction>

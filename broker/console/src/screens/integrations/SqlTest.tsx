@@ -2,10 +2,10 @@
 
 import { post } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { setParams, useChoice, useParam } from "../../app/place";
+import { setParams, useChoice, useParam } from "../../app/router";
 import { toBase64 } from "../../text/payload";
-import { Editor, Mistake } from "../../ui/Editor";
-import { Choice, Field, Question } from "../../ui/Form";
+import { Editor, EditorError } from "../../ui/Editor";
+import { Choice, Field, QueryForm } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, LiveTools, Loaded, NeedsRole } from "../../ui/States";
@@ -18,21 +18,21 @@ const FIRST_SQL =
   'SELECT payload.temperature AS temperature, clientid\nFROM "plant/+/telemetry"\nWHERE payload.temperature > 80';
 const LIVE_SAMPLES_MAX = 20;
 
-export function Trial() {
+export function SqlTest() {
   const sql = useParam("sql", FIRST_SQL);
   const on = useChoice("on", ["sample", "live"]);
   const checked = useQuery(() => post("/v1/rules/test", { sql }), sql);
   const filters = checked.data?.filters ?? [];
   return (
     <>
-      <Card title="SQL" tools={<TryOn on={on} />}>
+      <Card title="SQL" tools={<TestInputChoice on={on} />}>
         <Editor language="SQL" param="sql" first={sql} />
-        <Mistake mistake={checked.data?.error} error={checked.error} />
+        <EditorError mistake={checked.data?.error} error={checked.error} />
       </Card>
       {on === "sample" ? (
         <OnSample sql={sql} filter={filters[0] ?? checked.data?.events[0]} />
       ) : (
-        <NeedsRole least="operator" what="Live traffic">
+        <NeedsRole minRole="operator" what="Live traffic">
           {filters.map((filter) => (
             <OnTraffic key={filter} sql={sql} filter={filter} />
           ))}
@@ -45,7 +45,7 @@ export function Trial() {
   );
 }
 
-export function TryOn({ on }: { on: "sample" | "live" }) {
+export function TestInputChoice({ on }: { on: "sample" | "live" }) {
   const options = [
     ["sample", "Sample"],
     ["live", "Live traffic"],
@@ -59,11 +59,11 @@ function OnSample({ sql, filter }: { sql: string; filter?: string }) {
   const client_id = useParam("client", "pump-17");
   return (
     <Card title="Sample">
-      <Question key={topic} names={["topic", "client", "payload"]} submit="Test">
+      <QueryForm key={topic} names={["topic", "client", "payload"]} submit="Test">
         <Field label="Topic" name="topic" initial={topic} required />
         <Field label="Client ID" name="client" initial={client_id} />
         <Field label="Payload" name="payload" initial={payload} />
-      </Question>
+      </QueryForm>
       {topic && <Results sql={sql} samples={[{ topic, client_id, payload_base64: toBase64(payload) }]} />}
     </Card>
   );

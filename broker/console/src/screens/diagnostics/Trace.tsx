@@ -3,12 +3,12 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { LIVE_ITEMS_MAX, useLive } from "../../api/query";
-import { useParam } from "../../app/place";
-import { useMay } from "../../app/session";
+import { useParam } from "../../app/router";
+import { useHasRole } from "../../app/session";
 import { downloadCsv } from "../../text/download";
 import { count } from "../../text/format";
 import { Dialog } from "../../ui/Action";
-import { Field, Question, Tick } from "../../ui/Form";
+import { Checkbox, Field, QueryForm } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Payload, PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, LiveTools } from "../../ui/States";
@@ -27,20 +27,20 @@ const TONES: Record<Schemas["TraceVerdict"], Tone | undefined> = {
 const ROWS_MAX = 100;
 
 export function Trace() {
-  const mayLook = useMay("operator");
+  const canViewPayloads = useHasRole("operator");
   const target = {
     client_id: useParam("client") || null,
     topic: useParam("topic") || null,
-    payloads: useParam("payloads") !== "" && mayLook,
+    payloads: useParam("payloads") !== "" && canViewPayloads,
   };
   return (
     <>
       <Card>
-        <Question names={["client", "topic", "payloads"]} submit="Trace">
+        <QueryForm names={["client", "topic", "payloads"]} submit="Trace">
           <Field label="Client ID" name="client" initial={target.client_id} placeholder="pump-17" />
           <Field label="Or a topic filter" name="topic" initial={target.topic} placeholder="plant/+/alarm" />
-          {mayLook && <Tick label="Include payloads" name="payloads" initial={target.payloads} />}
-        </Question>
+          {canViewPayloads && <Checkbox label="Include payloads" name="payloads" initial={target.payloads} />}
+        </QueryForm>
       </Card>
       {Boolean(target.client_id) !== Boolean(target.topic) ? (
         <Packets key={JSON.stringify(target)} target={target} />

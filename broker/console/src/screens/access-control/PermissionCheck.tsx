@@ -2,34 +2,34 @@
 
 import { type Body, post } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { useChoice, usePlace } from "../../app/place";
-import { Field, Question, Select } from "../../ui/Form";
+import { useChoice, useRoute } from "../../app/router";
+import { Field, QueryForm, Select } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded, Notice } from "../../ui/States";
 import { Sentence } from "../../ui/Text";
-import { Effective } from "./Effective";
+import { EffectivePermissions } from "./EffectivePermissions";
 import { Origin } from "./Records";
 
 const ACTIONS = ["publish", "subscribe", "receive", "unsubscribe", "replay"] as const;
 
-export function Check() {
-  const { params } = usePlace();
+export function PermissionCheck() {
+  const { params } = useRoute();
   const [username, client, topic] = ["user", "client", "topic"].map((name) => params.get(name));
   const action = useChoice("action", ACTIONS);
   const client_id = client ?? username ?? "";
   return (
     <>
       <Card>
-        <Question names={["user", "client", "action", "topic"]} submit="Check">
+        <QueryForm names={["user", "client", "action", "topic"]} submit="Check">
           <Field label="User" name="user" initial={username} placeholder="anonymous" />
           <Field label="Client ID" name="client" initial={client} placeholder="same as username" />
           <Select label="Action" name="action" options={ACTIONS} initial={action} />
           <Field label="Topic or filter" name="topic" initial={topic} required />
-        </Question>
+        </QueryForm>
       </Card>
       {topic && <Decision request={{ username, client_id, action, topic }} />}
       {topic || username ? (
-        <Effective username={username} clientId={client_id} />
+        <EffectivePermissions username={username} clientId={client_id} />
       ) : (
         <Card>
           <Empty title="Enter a username and a topic">

@@ -3,10 +3,10 @@
 import type { ComponentChildren } from "preact";
 import { type Body, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href, usePlace } from "../../app/place";
+import { href, useRoute } from "../../app/router";
 import { count, duration } from "../../text/format";
 import { toBase64 } from "../../text/payload";
-import { Field, Question, Select, Tick } from "../../ui/Form";
+import { Checkbox, Field, QueryForm, Select } from "../../ui/Form";
 import { Icon } from "../../ui/Icon";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
@@ -14,7 +14,7 @@ import { Table } from "../../ui/Table";
 import { ClientLink, Name, Sentence, Tag, type Tone } from "../../ui/Text";
 import { ExtensionLink } from "../extensions/ExtensionList";
 
-type Way = Schemas["GatheredMessageWay"];
+type MessageRoute = Schemas["GatheredMessageWay"];
 
 const TONES: Record<Schemas["WayOutcome"] | Schemas["WayIntegrationOutcome"], Tone> = {
   delivered: "good",
@@ -35,7 +35,7 @@ const RETAINED: Record<Schemas["WayRetained"], string> = {
 };
 
 export function Explain() {
-  const { params } = usePlace();
+  const { params } = useRoute();
   const [username, client, topic, payload] = ["user", "client", "topic", "payload"].map((name) => params.get(name));
   const qos = params.get("qos") ?? "1";
   const retain = params.has("retain");
@@ -49,17 +49,17 @@ export function Explain() {
   return (
     <>
       <Card>
-        <Question names={["user", "client", "topic", "qos", "retain", "payload"]} submit="Explain">
+        <QueryForm names={["user", "client", "topic", "qos", "retain", "payload"]} submit="Explain">
           <Field label="Publisher username" name="user" initial={username} placeholder="anonymous" />
           <Field label="Client ID" name="client" initial={client} placeholder="same as username" />
           <Field label="Topic" name="topic" initial={topic} required />
           <Field label="Payload" name="payload" initial={payload} placeholder='{"temperature": 91}' />
           <Select label="QoS" name="qos" options={["0", "1", "2"]} initial={qos} />
-          <Tick label="Retain" name="retain" initial={retain} />
-        </Question>
+          <Checkbox label="Retain" name="retain" initial={retain} />
+        </QueryForm>
       </Card>
       {topic ? (
-        <Answer request={{ ...message, topic }} />
+        <Explanation request={{ ...message, topic }} />
       ) : (
         <Card>
           <Empty title="Describe a message">
@@ -72,13 +72,13 @@ export function Explain() {
   );
 }
 
-function Answer({ request }: { request: Body<"/v1/messages/explain"> }) {
+function Explanation({ request }: { request: Body<"/v1/messages/explain"> }) {
   return (
     <Loaded query={useQuery(() => post("/v1/messages/explain", request), request)}>
-      {(way) => (
+      {(route) => (
         <>
-          <Steps way={way} />
-          {way.receivers.length > 0 && <Receivers way={way} />}
+          <Steps route={route} />
+          {route.receivers.length > 0 && <Subscribers route={route} />}
         </>
       )}
     </Loaded>
@@ -99,11 +99,11 @@ function Step({ tone, title, why }: { tone: Tone; title: ComponentChildren; why?
   );
 }
 
-function Steps({ way }: { way: Way }) {
-  const { right, rewritten_topic, delay_seconds, retained, drop_reason, counts } = way;
+function Steps({ route }: { route: MessageRoute }) {
+  const { right, rewritten_topic, delay_seconds, retained, drop_reason, counts } = route;
   // Older brokers omit the extension fields.
-  const { extensions = [], deliver_hooks = [] } = way;
-  const isExplained = [right.why, way.schemas].includes(drop_reason) || extensions.some(({ passes }) => !passes);
+  const { extensions = [], deliver_hooks = [] } = route;
+  const isExplained = [right.why, route.schemas].includes(drop_reason) || extensions.some(({ passes }) => !passes);
   const outcomes = Object.entries(counts).filter(([, number]) => number > 0);
   return (
     <Card title="Route">
@@ -123,11 +123,11 @@ function Steps({ way }: { way: Way }) {
           title={right.allowed ? "The client may publish to this topic" : "The client may not publish to this topic"}
           why={right.why}
         />
-        {way.schemas && (
+        {route.schemas && (
           <Step
-            tone={way.schemas === drop_reason ? "bad" : "info"}
+            tone={route.schemas === drop_reason ? "bad" : "info"}
             title="A schema applies to this topic"
-            why={way.schemas}
+            why={route.schemas}
           />
         )}
         {extensions.map(({ name, passes, why }) => (
@@ -144,7 +144,7 @@ function Steps({ way }: { way: Way }) {
         ))}
         {delay_seconds != null && <Step tone="info" title={`Delivery is delayed by ${duration(delay_seconds)}`} />}
         {retained && <Step tone={retained === "refused" ? "warn" : "good"} title={RETAINED[retained]} />}
-        {way.integrations.map(({ kind, name, outcome, why }) => (
+        {route.integrations.map(({ kind, name, outcome, why }) => (
           <Step
             key={kind + name}
             tone={TONES[outcome]}
@@ -186,15 +186,15 @@ function Steps({ way }: { way: Way }) {
   );
 }
 
-function Receivers({ way }: { way: Way }) {
+function Subscribers({ route }: { route: MessageRoute }) {
   return (
     <Card
       title="Subscribers"
-      tools={way.more && <small>the first {way.receivers.length}, undelivered at the top</small>}
+      tools={route.more && <small>the first {route.receivers.length}, undelivered at the top</small>}
     >
       <Table
         label="Subscribers"
-        rows={way.receivers}
+        rows={route.receivers}
         empty={null}
         columns={[
           {

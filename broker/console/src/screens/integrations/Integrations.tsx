@@ -2,7 +2,7 @@
 
 import { get, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href } from "../../app/place";
+import { href } from "../../app/router";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded } from "../../ui/States";
 import { Table } from "../../ui/Table";

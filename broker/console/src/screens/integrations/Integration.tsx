@@ -3,16 +3,16 @@
 import { useState } from "preact/hooks";
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href, useChoice, useParam } from "../../app/place";
-import { useMay } from "../../app/session";
+import { href, useChoice, useParam } from "../../app/router";
+import { useHasRole } from "../../app/session";
 import { count, plural } from "../../text/format";
 import { FormAction } from "../../ui/Action";
-import { Card, Facts, Figures, Heading } from "../../ui/Layout";
+import { Card, DescriptionList, Heading, Stats } from "../../ui/Layout";
 import { Code } from "../../ui/Payload";
 import { Empty, Loaded, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { ClientLink, Count, Name, Sentence, Time } from "../../ui/Text";
-import { Origin } from "../rights/Records";
+import { Origin } from "../access-control/Records";
 import { lagOf, State, useIntegrations } from "./Integrations";
 
 type Named = Schemas["IntegrationName"];
@@ -32,7 +32,7 @@ export function Integration() {
         {() =>
           status ? (
             <>
-              <Numbers status={status} />
+              <Statistics status={status} />
               <Definition named={named} />
               {status.dead_letters && (
                 <DeadLetters key={named.name} named={named} total={status.dead_letters.messages} />
@@ -47,9 +47,9 @@ export function Integration() {
   );
 }
 
-function Numbers({ status }: { status: Schemas["IntegrationStatus"] }) {
+function Statistics({ status }: { status: Schemas["IntegrationStatus"] }) {
   const { counts, queue, backlog, problem, last_error: error } = status;
-  const figures = {
+  const stats = {
     ...(status.kind !== "sink" && { Received: count(counts.received) }),
     ...(status.kind === "rule" && { Matched: count(counts.matched) }),
     Delivered: count(counts.delivered),
@@ -75,7 +75,7 @@ function Numbers({ status }: { status: Schemas["IntegrationStatus"] }) {
       {queue && queue.dropped > 0 && (
         <Notice tone="bad">The queue overflowed and dropped {plural(queue.dropped, "message")}.</Notice>
       )}
-      <Figures figures={figures} />
+      <Stats stats={stats} />
     </>
   );
 }
@@ -94,7 +94,7 @@ function Definition({ named }: { named: Named }) {
         {(definition) => (
           <>
             {sql && <Code label="SQL" text={sql.trim()} />}
-            <Facts
+            <DescriptionList
               rows={{
                 Origin: <Origin source={definition} />,
                 Topics: definition.topics.join(", "),
@@ -116,14 +116,14 @@ function Definition({ named }: { named: Named }) {
 
 function DeadLetters({ named, total }: { named: Named; total: number }) {
   const [isShown, setShown] = useState(false);
-  const mayLook = useMay("administrator");
+  const canViewPayloads = useHasRole("administrator");
   const done = (verb: string) => (answer: Schemas["DeadLettersTaken"]) =>
     `${verb} ${plural(answer.taken, "dead letter")}.${answer.remaining > 0 ? ` Repeat for the remaining ${count(answer.remaining)}.` : ""}`;
   const tools = total > 0 && (
     <>
       <FormAction
         label="Replay"
-        least="operator"
+        minRole="operator"
         submit="Replay"
         run={() => post("/v1/dead-letters/replay", named)}
         done={done("Replayed")}
@@ -132,7 +132,7 @@ function DeadLetters({ named, total }: { named: Named; total: number }) {
       </FormAction>
       <FormAction
         label="Discard"
-        least="administrator"
+        minRole="administrator"
         danger
         submit="Discard"
         run={() => post("/v1/dead-letters/discard", named)}
@@ -142,7 +142,7 @@ function DeadLetters({ named, total }: { named: Named; total: number }) {
       </FormAction>
     </>
   );
-  const offer = mayLook ? (
+  const offer = canViewPayloads ? (
     <button type="button" onClick={() => setShown(true)}>
       Show oldest
     </button>
@@ -154,12 +154,13 @@ function DeadLetters({ named, total }: { named: Named; total: number }) {
       {total === 0 && (
         <Empty title="No dead letters">Undeliverable messages are stored here so that you can replay them.</Empty>
       )}
-      {total > 0 && (isShown ? <Letters named={named} /> : <Empty title={plural(total, "dead letter")}>{offer}</Empty>)}
+      {total > 0 &&
+        (isShown ? <DeadLetterTable named={named} /> : <Empty title={plural(total, "dead letter")}>{offer}</Empty>)}
     </Card>
   );
 }
 
-function Letters({ named }: { named: Named }) {
+function DeadLetterTable({ named }: { named: Named }) {
   return (
     <Loaded query={useQuery(() => post("/v1/dead-letters/list", named), named)}>
       {({ letters }) => (

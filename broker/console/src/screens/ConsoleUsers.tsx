@@ -4,14 +4,14 @@ import { useState } from "preact/hooks";
 import { get, post, type Schemas } from "../api/client";
 import { useQuery } from "../api/query";
 import { ROLES, type Role } from "../app/session";
-import { Copy, FormAction, inForce } from "../ui/Action";
+import { appliedMessage, Copy, FormAction } from "../ui/Action";
 import { Field, Select, type Values } from "../ui/Form";
 import { Card } from "../ui/Layout";
 import { Empty, Loaded, Notice } from "../ui/States";
 import { Table } from "../ui/Table";
 import { Name, Time } from "../ui/Text";
 
-export function Access() {
+export function ConsoleUsers() {
   return (
     <>
       <Accounts />
@@ -24,7 +24,12 @@ function EditAccount({ account }: { account?: Schemas["AccountSummary"] }) {
   const save = (form: Values) =>
     post("/v1/accounts", { name: form("name"), role: form("role") as Role, password: form("password") || null });
   return (
-    <FormAction label={account ? "Edit" : "Add an account"} submit="Save" run={save} done={inForce("Account saved.")}>
+    <FormAction
+      label={account ? "Edit" : "Add an account"}
+      submit="Save"
+      run={save}
+      done={appliedMessage("Account saved.")}
+    >
       <div class="row">
         <Field label="Name" name="name" initial={account?.name} readOnly={Boolean(account)} required />
         <Select label="Role" name="role" options={ROLES} initial={account?.role} />
@@ -75,7 +80,7 @@ function Accounts() {
                       danger
                       submit="Remove"
                       run={() => post("/v1/accounts/remove", { name: account.name })}
-                      done={inForce("Account removed.")}
+                      done={appliedMessage("Account removed.")}
                     >
                       <p>This removes the account {account.name} and logs out its sessions immediately.</p>
                     </FormAction>
@@ -137,7 +142,7 @@ function Tokens() {
                     danger
                     submit="Revoke"
                     run={() => post("/v1/tokens/revoke", { name })}
-                    done={inForce("Token revoked.")}
+                    done={appliedMessage("Token revoked.")}
                   >
                     <p>This revokes the token {name} and logs out its sessions immediately.</p>
                   </FormAction>

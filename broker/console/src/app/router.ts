@@ -4,12 +4,12 @@ import { useEffect, useState } from "preact/hooks";
 
 export type Params = Record<string, string | null | undefined>;
 
-export interface Place {
+export interface Route {
   path: string;
   params: URLSearchParams;
 }
 
-export function here(): Place {
+export function currentRoute(): Route {
   const [, path, query] = /^#?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
   return { path: path || "/", params: new URLSearchParams(query) };
 }
@@ -21,7 +21,7 @@ export function href(path: string, params: Params = {}): string {
 
 /** Returns the current URL with updated parameters, omitting empty values. */
 export function withParams(params: Params): string {
-  const place = here();
+  const place = currentRoute();
   return href(place.path, { ...Object.fromEntries(place.params), ...params });
 }
 
@@ -30,7 +30,7 @@ export function setParams(params: Params): void {
   location.replace(withParams(params));
 }
 
-export function usePlace(): Place {
+export function useRoute(): Route {
   const [, setHash] = useState(location.hash);
   useEffect(() => {
     const follow = () => setHash(location.hash);
@@ -38,11 +38,11 @@ export function usePlace(): Place {
     follow();
     return () => removeEventListener("hashchange", follow);
   }, []);
-  return here();
+  return currentRoute();
 }
 
 export function useParam(name: string, otherwise = ""): string {
-  return usePlace().params.get(name) ?? otherwise;
+  return useRoute().params.get(name) ?? otherwise;
 }
 
 /** A parameter restricted to `choices`. The first choice is the default. */
@@ -52,7 +52,7 @@ export function useChoice<const T extends string>(name: string, choices: readonl
 }
 
 /** State that survives reloads and back/forward navigation. */
-export function useKept<T>(name: string, initial: T): [T, (value: T) => void] {
+export function useHistoryState<T>(name: string, initial: T): [T, (value: T) => void] {
   const kept = () => history.state as Record<string, T> | null;
   const [value, setValue] = useState(() => kept()?.[name] ?? initial);
   const { hash } = location;
@@ -63,16 +63,16 @@ export function useKept<T>(name: string, initial: T): [T, (value: T) => void] {
   return [value, setValue];
 }
 
-const WANTED_KEY = "dunlin-wanted";
+const RETURN_ROUTE_KEY = "dunlin-wanted";
 
 /** Saves the current route before redirecting to the OIDC provider. */
-export function remember(): void {
-  sessionStorage.setItem(WANTED_KEY, location.hash);
+export function saveRoute(): void {
+  sessionStorage.setItem(RETURN_ROUTE_KEY, location.hash);
 }
 
 /** Restores and clears the saved route. */
-export function resume(): void {
-  const wanted = sessionStorage.getItem(WANTED_KEY);
-  sessionStorage.removeItem(WANTED_KEY);
-  if (wanted?.startsWith("#") && here().path === "/") location.replace(wanted);
+export function restoreRoute(): void {
+  const wanted = sessionStorage.getItem(RETURN_ROUTE_KEY);
+  sessionStorage.removeItem(RETURN_ROUTE_KEY);
+  if (wanted?.startsWith("#") && currentRoute().path === "/") location.replace(wanted);
 }

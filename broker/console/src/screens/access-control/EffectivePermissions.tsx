@@ -2,7 +2,7 @@
 
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { here, href } from "../../app/place";
+import { currentRoute, href } from "../../app/router";
 import { words } from "../../text/format";
 import { Card } from "../../ui/Layout";
 import { Empty, Loaded, Notice } from "../../ui/States";
@@ -36,11 +36,11 @@ export function Acls({ acls }: { acls: (Schemas["AclSpec"] & { role?: string; or
   );
 }
 
-export function Effective({ username, clientId }: { username?: string | null; clientId: string }) {
+export function EffectivePermissions({ username, clientId }: { username?: string | null; clientId: string }) {
   const request = { username, client_id: clientId };
   const check = <a href={href("/rights/check", { user: username, client: clientId })}>Check a topic</a>;
   return (
-    <Card title="Effective permissions" tools={here().path !== "/rights/check" && check}>
+    <Card title="Effective permissions" tools={currentRoute().path !== "/rights/check" && check}>
       <Loaded query={useQuery(() => post("/v1/rights/effective", request), request)}>
         {({ refusal, roles, more, allowed_by_default: defaults }) => (
           <>

@@ -2,14 +2,14 @@
 
 import { post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { href, useChoice, useParam } from "../../app/place";
+import { href, useChoice, useParam } from "../../app/router";
 import { Copy, FormAction } from "../../ui/Action";
-import { Card, Facts, Heading } from "../../ui/Layout";
+import { Card, DescriptionList, Heading } from "../../ui/Layout";
 import { Code } from "../../ui/Payload";
 import { Loaded, Notice } from "../../ui/States";
 import { Name, Sentence, Tag } from "../../ui/Text";
 import { confirmed, Edit } from "./Edit";
-import { Acls, Effective } from "./Effective";
+import { Acls, EffectivePermissions } from "./EffectivePermissions";
 import { type Kind, Links, Origin } from "./Records";
 
 export function RecordPage() {
@@ -39,7 +39,7 @@ export function RecordPage() {
             <Edit kind={kind} record={record} />
             <FormAction
               label={`Delete ${kind}`}
-              least="administrator"
+              minRole="administrator"
               danger
               submit="Delete"
               run={remove}
@@ -73,7 +73,7 @@ function Body({ kind, name, record }: { kind: Kind; name: string; record: Schema
       <div class="split">
         <div class="stack">
           <Card title="Details">
-            <Facts
+            <DescriptionList
               rows={{
                 Origin: <Origin source={record} />,
                 Title: own?.title,
@@ -88,7 +88,7 @@ function Body({ kind, name, record }: { kind: Kind; name: string; record: Schema
               }}
             />
           </Card>
-          {user && <Effective username={name} clientId={user.client_ids[0]?.replaceAll("*", "") ?? name} />}
+          {user && <EffectivePermissions username={name} clientId={user.client_ids[0]?.replaceAll("*", "") ?? name} />}
           {role && (
             <Card title="ACLs">
               <Acls acls={role.acls} />

@@ -2,7 +2,7 @@
 
 import { post, type Schemas } from "../../api/client";
 import { usePages, useQuery } from "../../api/query";
-import { setParams, useParam, withParams } from "../../app/place";
+import { setParams, useParam, withParams } from "../../app/router";
 import { bytes } from "../../text/format";
 import { Dialog, FormAction } from "../../ui/Action";
 import { Search } from "../../ui/Form";
@@ -45,7 +45,7 @@ export function Retained() {
               </Empty>
             }
             columns={[
-              { title: "Topic", cell: ({ topic }) => <Opener topic={topic} open={topic} /> },
+              { title: "Topic", cell: ({ topic }) => <MessageLink topic={topic} open={topic} /> },
               { title: "QoS", minor: true, cell: (row) => row.qos },
               { title: "Size", kind: "number", cell: (row) => bytes(row.payload_bytes) },
               { title: "Expires", kind: "number", minor: true, cell: (row) => <Time seconds={row.expires_at} /> },
@@ -58,7 +58,7 @@ export function Retained() {
           />
         )}
       </Loaded>
-      {open && <Opened key={open} read={() => post("/v1/retained/read", { topic: open })} />}
+      {open && <MessageDetails key={open} read={() => post("/v1/retained/read", { topic: open })} />}
     </Card>
   );
 }
@@ -86,7 +86,7 @@ export function Delayed() {
               </Empty>
             }
             columns={[
-              { title: "Topic", cell: ({ topic, id }) => <Opener topic={topic} open={JSON.stringify(id)} /> },
+              { title: "Topic", cell: ({ topic, id }) => <MessageLink topic={topic} open={JSON.stringify(id)} /> },
               { title: "Due", cell: (row) => <Time ms={row.id.due_at_ms} /> },
               { title: "Publisher", minor: true, cell: (row) => <ClientLink id={row.client_id} /> },
               { title: "QoS", minor: true, cell: (row) => row.qos },
@@ -100,12 +100,14 @@ export function Delayed() {
           />
         )}
       </Loaded>
-      {open && <Opened key={open} read={async () => post("/v1/delayed/read", { id: JSON.parse(open) as DelayedId })} />}
+      {open && (
+        <MessageDetails key={open} read={async () => post("/v1/delayed/read", { id: JSON.parse(open) as DelayedId })} />
+      )}
     </Card>
   );
 }
 
-function Opener({ topic, open }: { topic: string; open: string }) {
+function MessageLink({ topic, open }: { topic: string; open: string }) {
   return (
     <a href={withParams({ open })}>
       <Name text={topic} />
@@ -113,10 +115,10 @@ function Opener({ topic, open }: { topic: string; open: string }) {
   );
 }
 
-function Opened({ read }: { read: Read }) {
+function MessageDetails({ read }: { read: Read }) {
   return (
     <Dialog title="Message" close={() => setParams({ open: null })}>
-      <NeedsRole least="operator" what="Payload access">
+      <NeedsRole minRole="operator" what="Payload access">
         <Stored read={read} />
       </NeedsRole>
     </Dialog>
@@ -141,7 +143,7 @@ function Delete({ topic, run }: { topic: string; run: () => Promise<Schemas["Ent
   const done = ({ deleted }: Schemas["EntryDeleted"]) =>
     deleted ? "Message deleted." : "The message was already deleted.";
   return (
-    <FormAction label="Delete message" icon="bin" least="operator" danger submit="Delete" run={run} done={done}>
+    <FormAction label="Delete message" icon="bin" minRole="operator" danger submit="Delete" run={run} done={done}>
       <p>
         The message on <Name text={topic} /> will be deleted from all brokers. This cannot be undone.
       </p>

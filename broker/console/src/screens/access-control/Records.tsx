@@ -2,7 +2,7 @@
 
 import { type Body, post, type Schemas } from "../../api/client";
 import { usePages } from "../../api/query";
-import { useParam } from "../../app/place";
+import { useParam } from "../../app/router";
 import { plural } from "../../text/format";
 import { Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";

@@ -3,23 +3,23 @@
 import { useState } from "preact/hooks";
 import { type Body, post, type Schemas } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { setParams, useChoice, useParam } from "../../app/place";
+import { setParams, useChoice, useParam } from "../../app/router";
 import { count, plural } from "../../text/format";
 import { fromHex, indented, toBase64 } from "../../text/payload";
 import { Action, Copy } from "../../ui/Action";
-import { Editor, Mistake } from "../../ui/Editor";
-import { Choice, Field, Question, Search } from "../../ui/Form";
+import { Editor, EditorError } from "../../ui/Editor";
+import { Choice, Field, QueryForm, Search } from "../../ui/Form";
 import { Card } from "../../ui/Layout";
 import { Code, PayloadLine } from "../../ui/Payload";
 import { Empty, LiveNotices, LiveTools, Loaded, NeedsRole, Notice } from "../../ui/States";
 import { Table } from "../../ui/Table";
 import { Name, Sentence } from "../../ui/Text";
-import { TryOn } from "../rules/Trial";
+import { TestInputChoice } from "../integrations/SqlTest";
 import { useWatch } from "../topics/Messages";
 import { payloadOf, type Sample, samplesOf } from "../topics/samples";
 
 type Format = Schemas["SchemaFormat"];
-type Trial = Body<"/v1/schemas/test">;
+type TestRequest = Body<"/v1/schemas/test">;
 type Begin = (definition: { format: Format; source?: string }) => void;
 
 export const FORMATS: Record<Format, string> = {
@@ -38,13 +38,13 @@ const FIRST_SOURCES: Record<Format, string> = {
 const LIVE_SAMPLES_MAX = 100;
 const ROWS_MAX = 20;
 
-export function Draft() {
+export function SchemaEditor() {
   const format = useChoice("format", ["json_schema", "protobuf", "avro", "sparkplug_b"]);
   const definition = { format, source: useParam("source", FIRST_SOURCES[format]), message: useParam("message") };
   const filter = useParam("filter");
   const on = useChoice("on", ["sample", "live"]);
-  const trial = { name: useParam("name") || null, topics: filter ? [filter] : [], definition };
-  const { data, error } = useQuery(() => post("/v1/schemas/test", trial), trial);
+  const draft = { name: useParam("name") || null, topics: filter ? [filter] : [], definition };
+  const { data, error } = useQuery(() => post("/v1/schemas/test", draft), draft);
   const [beginning, setBeginning] = useState(0);
   const begin: Begin = ({ format, source = FIRST_SOURCES[format] }) => {
     setParams({ format, source: indented(source), message: null });
@@ -55,7 +55,7 @@ export function Draft() {
   return (
     <div class="split even">
       <div class="stack">
-        <Card title={trial.name ? `New version of ${trial.name}` : "New schema"} tools={tools}>
+        <Card title={draft.name ? `New version of ${draft.name}` : "New schema"} tools={tools}>
           {format === "sparkplug_b" ? (
             <Empty title="Sparkplug B needs no definition" />
           ) : (
@@ -66,7 +66,7 @@ export function Draft() {
               <Search label="Message type (if there are several)" param="message" />
             </div>
           )}
-          <Mistake mistake={data?.error} error={error} />
+          <EditorError mistake={data?.error} error={error} />
           {data?.incompatible && (
             <Notice tone="bad">
               This version would be refused: <Sentence text={data.incompatible} />
@@ -85,18 +85,18 @@ export function Draft() {
         )}
       </div>
       <div class="stack">
-        <Card title="Test" tools={<TryOn on={on} />}>
+        <Card title="Test" tools={<TestInputChoice on={on} />}>
           {on === "sample" ? (
-            <OnSample trial={trial} filter={filter} />
+            <OnSample draft={draft} filter={filter} />
           ) : (
-            <Question names={["filter"]} submit="Watch">
+            <QueryForm names={["filter"]} submit="Watch">
               <Field label="Topic filter" name="filter" initial={filter} placeholder="plant/+/telemetry" required />
-            </Question>
+            </QueryForm>
           )}
         </Card>
         {on === "live" && filter && (
-          <NeedsRole least="operator" what="Live traffic">
-            <OnTraffic key={filter} trial={trial} filter={filter} begin={begin} />
+          <NeedsRole minRole="operator" what="Live traffic">
+            <OnTraffic key={filter} draft={draft} filter={filter} begin={begin} />
           </NeedsRole>
         )}
       </div>
@@ -104,24 +104,24 @@ export function Draft() {
   );
 }
 
-function OnSample({ trial, filter }: { trial: Trial; filter: string }) {
-  const isText = trial.definition.format === "json_schema";
+function OnSample({ draft, filter }: { draft: TestRequest; filter: string }) {
+  const isText = draft.definition.format === "json_schema";
   const param = isText ? "payload" : "hex";
   const topic = useParam("topic", filter.replace(/[+#]/g, "1") || "plant/1/telemetry");
   const payload = useParam(param, isText ? '{"temperature": 250}' : "");
   const samples = () => [{ topic, payload_base64: toBase64(isText ? payload : fromHex(payload)) }];
   return (
     <>
-      <Question names={["topic", param]} submit="Test">
+      <QueryForm names={["topic", param]} submit="Test">
         <Field label="Topic" name="topic" initial={topic} required />
         <Field label={isText ? "Payload" : "Payload (hex)"} name={param} initial={payload} />
-      </Question>
-      {payload && <Verdicts trial={trial} samples={samples} sampleKey={[topic, payload]} />}
+      </QueryForm>
+      {payload && <ValidationResults draft={draft} samples={samples} sampleKey={[topic, payload]} />}
     </>
   );
 }
 
-function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; begin: Begin }) {
+function OnTraffic({ draft, filter, begin }: { draft: TestRequest; filter: string; begin: Begin }) {
   const live = useWatch(filter);
   const samples = samplesOf(live.items, LIVE_SAMPLES_MAX);
   const learn = async () => {
@@ -135,7 +135,7 @@ function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; beg
       {samples.length > 0 && (
         <Action
           label="Infer schema"
-          least="operator"
+          minRole="operator"
           run={learn}
           done={(used) => `Schema inferred from ${plural(used, "message")}.`}
         />
@@ -146,7 +146,7 @@ function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; beg
     <Card title="Live traffic" tools={tools}>
       <LiveNotices live={live} />
       {samples.length > 0 ? (
-        <Verdicts trial={trial} samples={() => samples} everyMs={1000} />
+        <ValidationResults draft={draft} samples={() => samples} everyMs={1000} />
       ) : (
         <Empty title="Waiting for a message">The test skips payloads larger than 16 KiB.</Empty>
       )}
@@ -154,27 +154,27 @@ function OnTraffic({ trial, filter, begin }: { trial: Trial; filter: string; beg
   );
 }
 
-interface VerdictsProps {
-  trial: Trial;
+interface ValidationResultsProps {
+  draft: TestRequest;
   samples: () => Sample[];
   /** The samples are validated again when this key changes, and every `everyMs`. */
   sampleKey?: unknown;
   everyMs?: number;
 }
 
-function Verdicts({ trial, samples, sampleKey, everyMs }: VerdictsProps) {
+function ValidationResults({ draft, samples, sampleKey, everyMs }: ValidationResultsProps) {
   const tried = async () => {
     const messages = samples();
-    const { misfits } = await post("/v1/schemas/test", { ...trial, messages });
+    const { misfits } = await post("/v1/schemas/test", { ...draft, messages });
     const failed = messages.flatMap((sample, at) => (misfits[at] ? [{ ...sample, why: misfits[at] }] : []));
     return { all: misfits.length, failed };
   };
   return (
-    <Loaded query={useQuery(tried, [trial, sampleKey], everyMs)}>
+    <Loaded query={useQuery(tried, [draft, sampleKey], everyMs)}>
       {({ all, failed }) =>
         all > 0 && (
           <>
-            <Notice tone={failed.length > 0 ? "warn" : "good"}>{verdict(all, failed.length)}</Notice>
+            <Notice tone={failed.length > 0 ? "warn" : "good"}>{summarise(all, failed.length)}</Notice>
             <Table
               label="Messages that would fail"
               rows={failed.slice(0, ROWS_MAX)}
@@ -192,7 +192,7 @@ function Verdicts({ trial, samples, sampleKey, everyMs }: VerdictsProps) {
   );
 }
 
-function verdict(all: number, failed: number): string {
+function summarise(all: number, failed: number): string {
   if (all === 1) return failed === 0 ? "The message would pass." : "The message would fail.";
   const latest = `the latest ${count(all)} messages`;
   return failed === 0 ? `All of ${latest} would pass.` : `${count(failed)} of ${latest} would fail.`;
