@@ -6,6 +6,6 @@ mod control;
 mod http_api;
 pub mod listener;
 pub mod run;
-pub mod shutdown;
+pub mod signals;
 pub mod sys;
 pub mod worker;

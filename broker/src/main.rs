@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use broker::args::{Args, CheckArgs, Command, ImportArgs, LinkArgs, RunArgs, ScramArgs};
-use broker::{run, shutdown};
-use broker_process::telemetry::{self, Chain};
+use broker::{run, signals};
+use broker_process::telemetry::{self, ErrorChain};
 use clap::Parser as _;
 
 /// Uses less memory and CPU than the system allocator for many small, long-lived allocations
@@ -57,7 +57,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            let own = format!("mqtt-broker: {}", Chain(error.as_ref()));
+            let own = format!("mqtt-broker: {}", ErrorChain(error.as_ref()));
             let invalid = error.chain().find_map(|cause| cause.downcast_ref::<run::LoadError>());
             let Some(invalid) = invalid.filter(|_| is_mosquitto) else {
                 telemetry::last_words(own);
@@ -89,7 +89,7 @@ fn run(args: &RunArgs) -> anyhow::Result<()> {
         return print("Configuration file is OK.");
     }
     if args.exit_when_stdin_closes {
-        shutdown::stop_when_stdin_closes()?;
+        signals::stop_when_stdin_closes()?;
     }
     run::run(args, &VERSION).map_err(anyhow::Error::from)
 }

@@ -2,6 +2,7 @@
 //! binary, so the broker is linked once.
 #![allow(clippy::unwrap_used, reason = "a test ends where something unexpected happens")]
 
+mod binary;
 mod bridges;
 mod cluster;
 mod console;
@@ -11,7 +12,6 @@ mod http;
 mod mosquitto;
 mod mqtt;
 mod nodes;
-mod program;
 mod rules;
 mod schemas;
 mod security;

@@ -2,17 +2,17 @@
 //! scenarios with their report.
 #![expect(clippy::print_stdout, reason = "the report of a test run goes to standard output")]
 
-pub mod archives;
+pub mod backup_manifests;
 pub mod bench;
-pub mod browser;
 pub mod chaos;
-pub mod crowd;
+pub mod console_client;
 pub mod device;
 pub mod exactly_once;
-pub mod exchange;
+pub mod external_users;
+pub mod idle_clients;
 pub mod kind;
 pub mod local;
-pub mod outside_users;
-pub mod program;
+pub mod qos2_traffic;
 pub mod scenario;
+pub mod subprocess;
 pub mod tunnel;

@@ -9,7 +9,7 @@ use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 use test_kit::Process;
 
-use crate::program::{eventually, run};
+use crate::subprocess::{eventually, run};
 
 /// A running local platform; it is taken down when dropped.
 #[derive(Debug)]

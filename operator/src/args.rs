@@ -45,7 +45,7 @@ pub enum Command {
     #[command(subcommand, after_help = local_help())]
     Local(LocalCommand),
     /// Calculate the brokers, CPU, memory and disk that a fleet of devices needs.
-    Plan(crate::plan::PlanArgs),
+    Plan(crate::capacity_plan::PlanArgs),
     /// Inspect and operate the clusters of `local up`, with the commands of `kubectl mqtt`.
     Ctl(crate::ctl::CtlArgs),
     /// Convert Mosquitto files or AWS IoT Core policies to manifests, and report the differences.

@@ -1,9 +1,11 @@
 //! The operator library: runs the logic of `operator-core` on Kubernetes or in local mode.
 
 pub mod args;
+mod background;
 pub mod backup;
-mod beside;
 pub mod broker_admin;
+pub mod capacity_plan;
+mod cert_manager_user;
 pub mod ctl;
 mod error_chain;
 pub mod health;
@@ -13,11 +15,9 @@ pub mod local;
 mod manifest_files;
 pub mod metrics;
 pub mod migrate;
-mod ordered_certificate;
-mod pass;
-pub mod plan;
 pub mod policy_sync;
 mod random;
+mod reconcile;
 mod shell;
 pub mod telemetry;
 #[cfg(any(test, feature = "test-support"))]

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use operator_api::MqttBackup;
 use operator_api::latest::MqttCluster;
 use operator_core::backup::status::is_failing;
-use operator_core::expiry::Outlook;
+use operator_core::expiry::Forecast;
 use parking_lot::Mutex;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -45,7 +45,7 @@ pub struct Metrics {
     clusters: Sources<ClusterSample>,
     backups: Sources<Arc<MqttBackup>>,
     /// Each cluster's certificate expiry at its last reconcile, by namespace and name.
-    outlooks: Arc<Mutex<BTreeMap<[String; 2], Outlook>>>,
+    outlooks: Arc<Mutex<BTreeMap<[String; 2], Forecast>>>,
 }
 
 /// One cluster at the time of a scrape.
@@ -158,7 +158,7 @@ impl Metrics {
     }
 
     /// Records the expiry status of a cluster's certificates.
-    pub fn note_certificates(&self, namespace: &str, name: &str, outlook: &Outlook) {
+    pub fn note_certificates(&self, namespace: &str, name: &str, outlook: &Forecast) {
         let mut outlooks = self.outlooks.lock();
         outlooks.insert([namespace.to_owned(), name.to_owned()], outlook.clone());
     }
@@ -249,7 +249,7 @@ impl Metrics {
             // A cluster without backups reports 0.
             failing.with_label_values(&[namespace, name]);
             let authority = cluster.status.as_ref().and_then(|status| status.authority.as_ref());
-            let is_waiting = authority.is_some_and(crate::pass::rotation::is_waiting);
+            let is_waiting = authority.is_some_and(crate::reconcile::rotation::is_waiting);
             rotations.with_label_values(&[namespace, name]).set(is_waiting.into());
             for found in cluster.status.iter().flat_map(|status| &status.conditions) {
                 let labels = [namespace, name, &found.type_, &found.status, &found.reason];

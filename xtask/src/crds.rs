@@ -22,7 +22,7 @@ pub(crate) fn run(root: &Path, check: bool) -> anyhow::Result<()> {
         files.push((root.join("charts/mqtt-operator/monitoring").join(name), text));
     }
     files.push((root.join("charts/mqtt-operator/templates/_kinds.tpl"), chart_kinds()));
-    files.push((root.join("charts/argocd-health.yaml"), crate::health::argo_cd()));
+    files.push((root.join("charts/argocd-health.yaml"), crate::argocd_health::argo_cd()));
     files.push(crate::capacity::guide(root)?);
     crate::generated::write(files, check)
 }

@@ -30,7 +30,7 @@ const DIRECTIONS: [(&str, &[&str]); 15] = [
     ("broker/shared", &["broker/shared"]),
     ("broker/core", &["broker/shared"]),
     ("broker/control", &["broker/shared"]),
-    ("broker/gate", &["broker/shared", "broker/core"]),
+    ("broker/validation", &["broker/shared", "broker/core"]),
     ("broker/logins", &["broker/shared"]),
     ("broker/process", &["broker/shared"]),
     (
@@ -57,7 +57,7 @@ const DIRECTIONS: [(&str, &[&str]); 15] = [
             "broker/process",
             "broker/drivers",
             "broker/cluster",
-            "broker/gate",
+            "broker/validation",
         ],
     ),
     (

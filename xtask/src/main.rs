@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::Parser;
 
+mod argocd_health;
 mod capacity;
 mod compatibility;
 mod conformance;
@@ -12,7 +13,6 @@ mod crds;
 mod dependencies;
 mod docs;
 mod generated;
-mod health;
 mod links;
 mod profile;
 mod reference;

@@ -9,7 +9,7 @@ use broker_core::cluster_state::Feature;
 use broker_process::blocking::spawn_blocking;
 use broker_records::audit::{AuditEntry, Event, Trail};
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::route::{Answer, Route, get};
 use super::{AdminContext, paging};
 use broker_cluster::records::line_of;
@@ -24,7 +24,7 @@ async fn list(
     query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Answer<AuditPage> {
     let Query(query) =
-        query.map_err(|error| Refusal::new(Reason::BadRequest, error.body_text()))?;
+        query.map_err(|error| ApiError::new(Reason::BadRequest, error.body_text()))?;
     let limit =
         paging::at_most(query.limit.unwrap_or(AuditQuery::LIMIT_MAX), AuditQuery::LIMIT_MAX)?;
     let trail = audited_records(&context)?.trail().borrow().clone();
@@ -32,7 +32,7 @@ async fn list(
 }
 
 /// Fails if the cluster's feature level does not support the audit trail.
-pub(super) fn audited_records(context: &AdminContext) -> Result<&Records, Refusal> {
+pub(super) fn audited_records(context: &AdminContext) -> Result<&Records, ApiError> {
     RecordsError::unless_known(Feature::OwnedRecords, *context.meta.feature_level().borrow())?;
     Ok(&context.records)
 }
@@ -63,7 +63,7 @@ fn matches(entry: &AuditEntry, query: &AuditQuery) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use broker_records::audit::{Note, TrailChange};
+    use broker_records::audit::{AuditNote, TrailChange};
     use broker_records::{Actor, Via};
 
     use super::*;
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn a_cursor_meets_every_entry_once_and_counts_those_that_have_left() {
         let mut trail = Trail::default();
-        let notes = vec![Note::action(Actor::new(Via::File, "acl"), String::new()); 5_010];
+        let notes = vec![AuditNote::action(Actor::new(Via::File, "acl"), String::new()); 5_010];
         trail.apply(7_000, TrailChange { notes, ..TrailChange::default() });
         let read = |after, since| {
             let page = page(&trail, &AuditQuery { after, since, ..AuditQuery::default() }, 2);

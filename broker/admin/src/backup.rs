@@ -12,19 +12,19 @@ use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{BackupHeader, Reason, Restored, path};
 use broker_backup::{BackupError, BackupReader, BackupWriter};
 use broker_cluster::{Environment as _, Process};
-use broker_core::stored::FileRange;
+use broker_core::message_store::FileRange;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
-use broker_records::audit::Note;
+use broker_records::audit::AuditNote;
 use futures::{Stream, StreamExt as _};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::route::{Answer, Route, get, post};
 use super::{AdminContext, status};
-use broker_cluster::meta::{CheckedState, MembershipError, MetaPhase, MetaStatus, StateCopy};
+use broker_cluster::raft::{CheckedState, GroupStatus, MembershipError, RaftPhase, StateCopy};
 
 /// Maximum number of backup chunks buffered for sending.
 const PIECES_MAX: usize = 4;
@@ -49,15 +49,15 @@ pub(super) fn routes() -> Vec<Route> {
 async fn backup(
     context: AdminContext,
     Extension(actor): Extension<Actor>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let turn = take_turn(&context)?;
-    let is_current = |status: &MetaStatus| status.phase == MetaPhase::Serving;
+    let is_current = |status: &GroupStatus| status.phase == RaftPhase::Serving;
     let is_current = context.meta.wait_for(CAUGHT_UP_WITHIN, is_current).await;
     let copy = match context.meta.copy_state() {
         Some(copy) if is_current => copy,
         _ => {
             let message = "this broker has not caught up with the cluster: try another broker";
-            return Err(Refusal::new(Reason::Unavailable, message));
+            return Err(ApiError::new(Reason::Unavailable, message));
         }
     };
     let header = BackupHeader {
@@ -71,12 +71,12 @@ async fn backup(
     };
     let name = format!("attachment; filename=\"{}-{}.backup\"", header.cluster_id, copy.log_index);
     tracing::info!(log_index = copy.log_index, "writing a backup");
-    broker_services::audit::acted(Note::action(actor, "read a backup".to_owned()));
+    broker_services::audit::acted(AuditNote::action(actor, "read a backup".to_owned()));
     let (pieces, received) = mpsc::channel(PIECES_MAX);
     let (end, ended) = oneshot::channel();
     let handle = Handle::current();
     tokio::task::spawn_blocking(move || {
-        let pieces = Pieces { pieces, handle, gathered: Vec::with_capacity(PIECE_BYTES) };
+        let pieces = ChunkWriter { pieces, handle, gathered: Vec::with_capacity(PIECE_BYTES) };
         let written = write(&copy, &header, pieces, turn);
         if let Err(error) = &written {
             tracing::warn!(%error, "cannot finish writing the backup");
@@ -91,9 +91,9 @@ async fn backup(
 }
 
 /// One backup or restore at a time.
-fn take_turn(context: &AdminContext) -> Result<OwnedSemaphorePermit, Refusal> {
+fn take_turn(context: &AdminContext) -> Result<OwnedSemaphorePermit, ApiError> {
     context.backups.clone().try_acquire_owned().map_err(|_| {
-        Refusal::new(Reason::Overloaded, "another backup or restore is in progress: wait for it")
+        ApiError::new(Reason::Overloaded, "another backup or restore is in progress: wait for it")
     })
 }
 
@@ -116,7 +116,7 @@ fn sent(
 fn write(
     copy: &StateCopy,
     header: &BackupHeader,
-    pieces: Pieces,
+    pieces: ChunkWriter,
     _turn: OwnedSemaphorePermit,
 ) -> io::Result<()> {
     let mut writer = BackupWriter::new(pieces, header)?;
@@ -125,13 +125,13 @@ fn write(
 }
 
 /// A writer that passes chunks to the connection, with backpressure.
-struct Pieces {
+struct ChunkWriter {
     pieces: mpsc::Sender<Bytes>,
     handle: Handle,
     gathered: Vec<u8>,
 }
 
-impl Pieces {
+impl ChunkWriter {
     fn send(&mut self) -> io::Result<()> {
         let piece = Bytes::from(std::mem::take(&mut self.gathered));
         let sent = self.pieces.send(piece);
@@ -146,7 +146,7 @@ impl Pieces {
     }
 }
 
-impl io::Write for Pieces {
+impl io::Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.gathered.extend_from_slice(bytes);
         if self.gathered.len() >= PIECE_BYTES {
@@ -174,17 +174,17 @@ async fn restore(
     request: Request,
 ) -> Answer<Restored> {
     let Query(options) =
-        options.map_err(|error| Refusal::new(Reason::BadRequest, error.body_text()))?;
+        options.map_err(|error| ApiError::new(Reason::BadRequest, error.body_text()))?;
     let _turn = take_turn(&context)?;
-    if context.meta.status().phase != MetaPhase::Uninitialised {
+    if context.meta.status().phase != RaftPhase::Uninitialised {
         return Err(has_state());
     }
     let (header, content) = receive(&context, options.allow_foreign, request).await?;
     let (index, term) = (header.log_index, header.log_term);
     let checked = spawn_blocking(move || CheckedState::check(index, term, content));
     let checked =
-        checked.await.map_err(|error| Refusal::new(Reason::Internal, error.to_string()))?;
-    let state = checked.map_err(|error| Refusal::new(Reason::InvalidBackup, error.to_string()))?;
+        checked.await.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?;
+    let state = checked.map_err(|error| ApiError::new(Reason::InvalidBackup, error.to_string()))?;
     tracing::warn!(
         cluster_id = header.cluster_id,
         log_index = header.log_index,
@@ -192,7 +192,7 @@ async fn restore(
     );
     let founded = context.meta.restore(state).await.map_err(|error| match error {
         MembershipError::AlreadyInitialised => has_state(),
-        error => Refusal::from(error),
+        error => ApiError::from(error),
     })?;
     Ok(Json(Restored {
         backup: header,
@@ -201,17 +201,17 @@ async fn restore(
     }))
 }
 
-fn has_state() -> Refusal {
+fn has_state() -> ApiError {
     let message = "this broker already has state, which a restore would overwrite: restore into \
         the first broker of a new cluster (spec.foundedFrom: Backup)";
-    Refusal::new(Reason::AlreadyInitialised, message)
+    ApiError::new(Reason::AlreadyInitialised, message)
 }
 
 async fn receive(
     context: &AdminContext,
     allow_foreign: bool,
     request: Request,
-) -> Result<(BackupHeader, FileRange), Refusal> {
+) -> Result<(BackupHeader, FileRange), ApiError> {
     let meta = context.meta.clone();
     let mut file = on_disk(move || meta.spool()).await?;
     let mut reader = BackupReader::default();
@@ -222,13 +222,13 @@ async fn receive(
             Ok(Some(Ok(piece))) => piece,
             Ok(None) => break,
             Ok(Some(Err(error))) => {
-                return Err(Refusal::new(Reason::BadRequest, error.to_string()));
+                return Err(ApiError::new(Reason::BadRequest, error.to_string()));
             }
             Err(_) => {
                 let seconds = STALLED_MAX.as_secs();
                 let message =
                     format!("the backup upload stalled for {seconds} seconds: send it again");
-                return Err(Refusal::new(Reason::Timeout, message));
+                return Err(ApiError::new(Reason::Timeout, message));
             }
         };
         reader.push(&piece)?;
@@ -246,11 +246,11 @@ async fn receive(
 
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Refusal> {
+) -> Result<T, ApiError> {
     Process::blocking(work).await.map_err(|error| {
         let message =
             format!("cannot store the backup ({error}): it needs free space of twice its size");
-        Refusal::new(Reason::Unavailable, message)
+        ApiError::new(Reason::Unavailable, message)
     })
 }
 
@@ -258,7 +258,7 @@ fn check_origin(
     context: &AdminContext,
     header: &BackupHeader,
     allow_foreign: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let own = &context.identity.cluster_id;
     if header.cluster_id == *own || allow_foreign {
         return Ok(());
@@ -268,10 +268,10 @@ fn check_origin(
          sessions and messages anyway, retry with ?allow_foreign=true",
         header.cluster_id
     );
-    Err(Refusal::new(Reason::ForeignBackup, message))
+    Err(ApiError::new(Reason::ForeignBackup, message))
 }
 
-impl From<BackupError> for Refusal {
+impl From<BackupError> for ApiError {
     fn from(error: BackupError) -> Self {
         let reason = match error {
             BackupError::TooLarge => Reason::PayloadTooLarge,

@@ -11,8 +11,8 @@ use broker_policy::{Edit, Policy, Record, RecordKey};
 use broker_records::{Kind as _, Owner};
 
 use super::AdminContext;
-use super::console::{self, RECORDS_MAX, invalid};
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::record_edits::{self, RECORDS_MAX, invalid};
 use super::route::{Answer, Call, Route, get, post};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -49,14 +49,14 @@ async fn ban(Call(context, actor, body): Call<BanRequest>) -> Answer<BanChanged>
              brokers, and remove cluster.feature_level_max if it is set",
             Feature::Bans.level()
         );
-        return Err(Refusal::new(Reason::FeatureLevelTooLow, message));
+        return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
-    let changed = console::commit(&context, &actor, |policy| plan(policy, &ban, now)).await?;
+    let changed = record_edits::commit(&context, &actor, |policy| plan(policy, &ban, now)).await?;
     Ok(Json(BanChanged { enforced: changed.enforced }))
 }
 
 /// Builds the edit that stores a ban and removes expired bans.
-fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, Refusal> {
+fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, ApiError> {
     let others = policy.all::<Ban>().filter(|ban| ban.name() != new.name());
     let (lapsed, holding): (Vec<_>, Vec<_>) = others.partition(|ban| ban.has_lapsed(now));
     if holding.len() >= RECORDS_MAX {
@@ -72,7 +72,7 @@ fn plan(policy: &Policy, new: &Ban, now: i64) -> Result<Edit, Refusal> {
 async fn remove(Call(context, actor, body): Call<UnbanRequest>) -> Answer<BanChanged> {
     let UnbanRequest { kind, value } = body;
     let name = Ban::name_of(kind, &value).map_err(invalid)?;
-    let changed = console::remove::<Ban>(&context, &actor, &name).await?;
+    let changed = record_edits::remove::<Ban>(&context, &actor, &name).await?;
     Ok(Json(BanChanged { enforced: changed.enforced }))
 }
 

@@ -9,8 +9,8 @@ use broker_records::{Actor, Via};
 use rustls::pki_types::CertificateDer;
 use x509_parser::x509::AttributeTypeAndValue;
 
-use super::binding::Binding;
 use super::login::{Basis, Source};
+use super::role_binding::Binding;
 use super::token::Token;
 use broker_tls::{common_name, subject_name};
 
@@ -96,14 +96,14 @@ impl Denial {
 
 /// A request's claimed name and authenticated role.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct AuthResult {
     /// Empty unless it comes from a certificate or record: other text could be a secret.
     pub(super) name: String,
     pub(super) role: Result<AdminRole, Denial>,
     pub(super) basis: Basis,
 }
 
-impl Claim {
+impl AuthResult {
     pub(super) fn nameless(denial: Denial) -> Self {
         Self { name: String::new(), role: Err(denial), basis: Basis::default() }
     }
@@ -172,13 +172,13 @@ impl Certificate {
     }
 
     /// Authenticates at `now` (Unix seconds), so expiry and new bindings affect open connections.
-    pub(super) fn claim(&self, policy: &Policy, now: i64) -> Claim {
+    pub(super) fn claim(&self, policy: &Policy, now: i64) -> AuthResult {
         let role = self.role.and_then(|own| match now > self.not_after {
             true => Err(Denial::Expired("certificate")),
             false => bound(&self.name, own, policy),
         });
         let basis = Basis::new(Source::Connection, self.not_after.saturating_add(1));
-        Claim { name: self.name.clone(), role, basis }
+        AuthResult { name: self.name.clone(), role, basis }
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
             ("Bearer dunlin_hunter2_x".to_owned(), 8, "", Err(Denial::WrongToken)),
             (format!("Basic {text}"), 8, "", Err(Denial::NoProof)),
         ] {
-            let claim = Claim::of_header(Some(&header), &policy, now);
+            let claim = AuthResult::of_header(Some(&header), &policy, now);
             assert_eq!((&*claim.name, claim.role), (name, role), "{header}");
         }
     }

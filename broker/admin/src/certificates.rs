@@ -7,19 +7,19 @@ use broker_admin_api::AdminRole::Viewer;
 use broker_admin_api::{
     CertificateList, CertificateQuery, CertificateRole, CertificateRow, Gathered, path,
 };
-use broker_certificates::Facts;
+use broker_certificates::CertificateFields;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use super::peers::{Question, Served, everywhere};
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, post};
 use super::workers::inspect;
 use super::{AdminContext, paging};
-use broker_cluster::threads::{ShownCertificate, WorkerHandle};
-use broker_tls::{Glance, TlsStore, summary};
+use broker_cluster::threads::{PresentedCertificate, WorkerHandle};
+use broker_tls::{SearchFields, TlsStore, summary};
 
 const CLIENT_ID_BYTES_MAX: usize = 1_024;
 
@@ -31,8 +31,8 @@ pub(super) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::CERTIFICATES_LIST, list, summary)]
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<Certificates>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<Certificates>()]
 }
 
 async fn list(
@@ -54,11 +54,11 @@ async fn list(
 #[derive(Serialize, Deserialize)]
 struct Certificates(CertificateQuery);
 
-impl Question for Certificates {
+impl PeerQuery for Certificates {
     const NAME: &'static str = "certificates";
     type Part = Vec<(Position, CertificateRow)>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let search = Arc::new(Search {
             rows_max: paging::limit(self.0.limit)? + 1,
             after: paging::key_in("after", self.0.after.as_deref())?,
@@ -85,7 +85,7 @@ impl Question for Certificates {
 async fn of_clients(
     worker: &WorkerHandle,
     search: &Arc<Search>,
-) -> Result<Vec<(Position, ShownCertificate)>, Refusal> {
+) -> Result<Vec<(Position, PresentedCertificate)>, ApiError> {
     let (mut first, mut next, number) = (Vec::new(), Some(0), Some(worker.id.0));
     while let Some(from) = next {
         let portion;
@@ -96,7 +96,7 @@ async fn of_clients(
         let search = Arc::clone(search);
         let sift = move || {
             first.extend(portion.into_iter().filter_map(|one| {
-                let (glance, name) = (Glance::of(&one.der)?, one.client_id.as_str());
+                let (glance, name) = (SearchFields::of(&one.der)?, one.client_id.as_str());
                 let position = (glance.not_after, number, one.slot);
                 let is_wanted = search.wants(position, &glance, name);
                 is_wanted.then_some((position, one))
@@ -122,7 +122,7 @@ impl Search {
     }
 
     /// `holder` is the client identifier or the file.
-    fn wants(&self, position: Position, glance: &Glance<'_>, holder: &str) -> bool {
+    fn wants(&self, position: Position, glance: &SearchFields<'_>, holder: &str) -> bool {
         self.after.as_ref().is_none_or(|(last, of)| (position, &self.broker) > (*last, of))
             && (holder.contains(&self.query.search) || glance.has(&self.query.search))
     }
@@ -132,13 +132,19 @@ impl Search {
         rows.truncate(self.rows_max);
     }
 
-    fn row(&self, tls: &TlsStore, facts: &Facts, role: CertificateRole) -> CertificateRow {
+    fn row(
+        &self,
+        tls: &TlsStore,
+        facts: &CertificateFields,
+        role: CertificateRole,
+    ) -> CertificateRow {
         let (certificate, broker) = (summary(facts, &tls.revoked().listed()), self.broker.clone());
         CertificateRow { certificate, role, broker, client_id: None, file: None }
     }
 
-    fn row_of(&self, tls: &TlsStore, shown: ShownCertificate) -> Option<CertificateRow> {
-        let row = self.row(tls, &Facts::of(&shown.der.into())?, CertificateRole::Client);
+    fn row_of(&self, tls: &TlsStore, shown: PresentedCertificate) -> Option<CertificateRow> {
+        let row =
+            self.row(tls, &CertificateFields::of(&shown.der.into())?, CertificateRole::Client);
         let name = shown.client_id.as_str();
         let client_id = Some(name[..name.floor_char_boundary(CLIENT_ID_BYTES_MAX)].to_owned());
         Some(CertificateRow { client_id, ..row })
@@ -151,7 +157,8 @@ impl Search {
                 false => CertificateRole::Broker,
             };
             let position = (facts.not_after, None, at);
-            let is_wanted = self.takes(role) && self.wants(position, &Glance::from(&facts), &file);
+            let is_wanted =
+                self.takes(role) && self.wants(position, &SearchFields::from(&facts), &file);
             let row = || CertificateRow { file: Some(file), ..self.row(tls, &facts, role) };
             is_wanted.then(|| (position, row()))
         });

@@ -11,15 +11,15 @@ use broker_admin_api::{
 };
 use broker_core::state::{Operation, SHARDS};
 use broker_process::blocking::spawn_blocking;
-use broker_records::audit::{Note, cut};
+use broker_records::audit::{AuditNote, cut};
 use broker_records::{Actor, Via};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::try_join;
 
-use super::peers::{Question, Served, everywhere};
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, post};
 use super::workers::{on_each, scan};
 use super::{AdminContext, paging};
@@ -46,12 +46,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
+pub(super) fn questions() -> Vec<QueryHandler> {
     vec![
-        Served::of::<List>(),
-        Served::of::<Describe>(),
-        Served::of::<Disconnect>(),
-        Served::of::<Delete>(),
+        QueryHandler::of::<List>(),
+        QueryHandler::of::<Describe>(),
+        QueryHandler::of::<Disconnect>(),
+        QueryHandler::of::<Delete>(),
     ]
 }
 
@@ -59,11 +59,11 @@ pub(super) fn questions() -> Vec<Served> {
 #[derive(Serialize, Deserialize)]
 struct List(ClientQuery);
 
-impl Question for List {
+impl PeerQuery for List {
     const NAME: &'static str = "clients/list";
     type Part = ClientList;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<ClientList, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<ClientList, ApiError> {
         let mut list = list_of(&context.workers, &self.0).await?;
         for client in &mut list.clients {
             client.broker = Some(context.links.name().to_owned());
@@ -76,14 +76,14 @@ impl Question for List {
 pub(super) async fn list_of(
     workers: &[WorkerHandle],
     query: &ClientQuery,
-) -> Result<ClientList, Refusal> {
+) -> Result<ClientList, ApiError> {
     let new = |_| ClientPage::owning(query.clone());
     let pages = scan(workers, 0, new, |it, _, page, from| it.list_clients(from, page)).await?;
     Ok(merged(query, pages.into_iter().map(ClientPage::finish)))
 }
 
 /// Lists offline durable sessions. They are replicated, so no peer is queried.
-async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<ClientList, Refusal> {
+async fn list_offline(context: &AdminContext, query: &ClientQuery) -> Result<ClientList, ApiError> {
     if !query.offline_durable || query.connected == Some(true) {
         return Ok(ClientList::default());
     }
@@ -109,7 +109,7 @@ fn merged(query: &ClientQuery, lists: impl IntoIterator<Item = ClientList>) -> C
     page.finish()
 }
 
-fn checked(query: ClientQuery) -> Result<ClientQuery, Refusal> {
+fn checked(query: ClientQuery) -> Result<ClientQuery, ApiError> {
     paging::at_most(query.limit, ClientQuery::LIMIT_MAX)?;
     Ok(query)
 }
@@ -132,11 +132,11 @@ async fn list_all(Call(context, actor, body): Call<ClientQuery>) -> Answer<Gathe
 #[derive(Serialize, Deserialize)]
 struct Describe(String);
 
-impl Question for Describe {
+impl PeerQuery for Describe {
     const NAME: &'static str = "clients/describe";
     type Part = Option<ClientDetail>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let id = self.0.clone();
         let found = on_each(context, move |it, _, view| view.client(it.inspect(), &id)).await?;
         let Some(mut here) = connected_first(found) else { return Ok(None) };
@@ -160,7 +160,7 @@ fn connected_first(found: impl IntoIterator<Item = Option<ClientDetail>>) -> Opt
 async fn stored(
     context: &AdminContext,
     client_id: String,
-) -> Result<Option<ClientDetail>, Refusal> {
+) -> Result<Option<ClientDetail>, ApiError> {
     let (store, policy) = (context.meta.state(), context.records.current());
     Ok(spawn_blocking(move || store.client(&client_id, &policy)).await?)
 }
@@ -190,11 +190,11 @@ async fn describe_any(
 #[derive(Serialize, Deserialize)]
 pub(super) struct Disconnect(pub(super) DisconnectRequest);
 
-impl Question for Disconnect {
+impl PeerQuery for Disconnect {
     const NAME: &'static str = "clients/disconnect";
     type Part = bool;
 
-    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, ApiError> {
         let request = self.0.clone();
         let found = on_each(context, move |it, now, _| it.disconnect_client(now, &request)).await?;
         if found.contains(&true) {
@@ -205,7 +205,7 @@ impl Question for Disconnect {
                 tracing::info!(?client_id, "an administrator disconnected a client");
             }
             let detail = format!("disconnected the client {client_id}");
-            broker_services::audit::acted(Note::action(actor.clone(), detail));
+            broker_services::audit::acted(AuditNote::action(actor.clone(), detail));
         }
         Ok(found.contains(&true))
     }
@@ -230,21 +230,21 @@ struct Delete(String);
 
 /// The session state that a broker found.
 #[derive(Serialize, Deserialize)]
-struct Had {
+struct FoundSession {
     in_memory: bool,
     /// Reported by every broker, because the coordinating broker's replica may lag.
     durable: bool,
 }
 
-impl Question for Delete {
+impl PeerQuery for Delete {
     const NAME: &'static str = "clients/delete";
-    type Part = Had;
+    type Part = FoundSession;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Had, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<FoundSession, ApiError> {
         let id = self.0.clone();
         let found = on_each(context, move |it, now, _| it.delete_client(now, &id)).await?;
         let durable = context.meta.state().sessions().contains(&self.0);
-        Ok(Had { in_memory: found.contains(&true), durable })
+        Ok(FoundSession { in_memory: found.contains(&true), durable })
     }
 }
 
@@ -262,7 +262,7 @@ async fn delete(
             // A proposal that has failed may still take effect.
             let did = if outcome.is_ok() { "deleted" } else { "tried to delete" };
             let detail = format!("{did} the session of the client {}", cut(&client_id));
-            broker_services::audit::acted(Note::action(actor, detail));
+            broker_services::audit::acted(AuditNote::action(actor, detail));
         }
         outcome.map(|()| Json(parts.joined(|_| SessionDeleted { deleted })))
     });
@@ -270,7 +270,7 @@ async fn delete(
 }
 
 /// Deletes a durable session. Any attached connection is closed, even on an older broker.
-async fn discard(context: &AdminContext, client_id: &str) -> Result<(), Refusal> {
+async fn discard(context: &AdminContext, client_id: &str) -> Result<(), ApiError> {
     let mut operation = Vec::new();
     let _ = Operation::Discard { client_id }.encode(&mut operation);
     let proposed = context.meta.propose_sessions(Clock::start().now(), operation.into()).await?;

@@ -7,7 +7,7 @@ use broker_process::blocking::spawn_blocking;
 
 use super::AdminContext;
 use super::route::{Answer, Route, get};
-use broker_cluster::meta::{MetaMember, MetaRole, MetaStatus};
+use broker_cluster::raft::{GroupStatus, RaftMember, RaftRole};
 
 /// The Raft group that holds all shards.
 const META: &str = "meta";
@@ -41,9 +41,9 @@ async fn cluster(context: AdminContext) -> Json<ClusterView> {
     })
 }
 
-fn member(context: &AdminContext, meta: &MetaStatus, member: &MetaMember) -> MemberView {
+fn member(context: &AdminContext, meta: &GroupStatus, member: &RaftMember) -> MemberView {
     let lag = |matched: u64| meta.last_log_index.unwrap_or(0).saturating_sub(matched);
-    let is_known_by_leader = meta.role == MetaRole::Leader;
+    let is_known_by_leader = meta.role == RaftRole::Leader;
     MemberView {
         node_id: NodeId(member.node.0),
         name: member.name.clone(),

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::Json;
 use broker_admin_api::AdminRole::{Operator, Viewer};
 use broker_admin_api::{DrainRequest, DrainStatus, Reason, path};
-use broker_records::audit::Note;
+use broker_records::audit::AuditNote;
 
 use super::AdminContext;
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::route::{Answer, Call, Route, get, post};
 use broker_cluster::hub::Drain;
 use broker_services::audit::acted;
@@ -36,7 +36,7 @@ async fn begin(Call(context, actor, request): Call<DrainRequest>) -> Answer<Drai
     // The hub stops admitting clients and instructs the workers to drain.
     if context.hub.drain().send_replace(drain).is_some() != request.enabled {
         let deed = if request.enabled { "began" } else { "ended" };
-        acted(Note::action(actor, format!("{deed} a drain of {}", context.links.name())));
+        acted(AuditNote::action(actor, format!("{deed} a drain of {}", context.links.name())));
     }
     Ok(Json(read(&context)))
 }
@@ -62,19 +62,19 @@ pub(super) fn read(context: &AdminContext) -> DrainStatus {
     }
 }
 
-pub(super) fn check_rate(rate: u32) -> Result<(), Refusal> {
+pub(super) fn check_rate(rate: u32) -> Result<(), ApiError> {
     let max = DrainRequest::CLIENTS_PER_SECOND_MAX;
     if (1..=max).contains(&rate) {
         return Ok(());
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         Reason::InvalidField,
         format!("clients_per_second {rate}: must be 1 to {max}"),
     ))
 }
 
-fn check(request: &DrainRequest) -> Result<(), Refusal> {
-    let invalid = |message: String| Err(Refusal::new(Reason::InvalidField, message));
+fn check(request: &DrainRequest) -> Result<(), ApiError> {
+    let invalid = |message: String| Err(ApiError::new(Reason::InvalidField, message));
     check_rate(request.clients_per_second)?;
     for (field, text, bytes_max) in [
         ("server_reference", &request.server_reference, DrainRequest::SERVER_REFERENCE_BYTES_MAX),

@@ -4,41 +4,41 @@
 //! IO, on the main thread. Reads use shared handles (Raft group, peer links, counters); changes go
 //! through the Raft log or the hub. `broker_admin_api` defines the paths and bodies.
 
-mod access;
+mod access_control;
+mod api_error;
 mod audit;
+mod auth_guard;
+mod authorisation;
 mod backup;
 mod bans;
-mod binding;
 mod caller;
 mod certificates;
+mod client_moves;
 mod clients;
 mod cluster;
-mod console;
-mod definitions;
+mod components;
 mod drain;
 mod extensions;
-mod guard;
 mod history;
+mod integration_specs;
+mod integrations;
 mod live;
 mod login;
 mod membership;
 mod messages;
 mod metrics;
-mod moves;
 mod openapi;
 mod overview;
 mod paging;
-mod parts;
-mod peers;
-mod person;
+mod peer_query;
+mod personal_data;
 mod policy;
-mod refusal;
+mod record_edits;
 mod revocation;
-mod rights;
+mod role_binding;
 mod route;
 mod routes;
-mod rule_trial;
-mod rules;
+mod rule_dry_run;
 mod schemas;
 mod serve;
 mod socket;
@@ -65,10 +65,10 @@ use broker_cluster::records::Records;
 
 use serve::{serve, serve_open};
 
-pub use crate::parts::AdminParts;
+pub use crate::components::AdminParts;
+pub use access_control::{EditConstraints, PolicyFileStore};
+pub use api_error::ApiError;
 pub use openapi::openapi;
-pub use refusal::Refusal;
-pub use rights::{FileTerms, RightsFiles};
 pub use serve::{ADMIN_CONNECTIONS_MAX, Frontend, serve_console};
 pub use socket::{serve_socket, socket_path};
 
@@ -84,7 +84,7 @@ pub async fn start(
 ) -> io::Result<SocketAddr> {
     let (listener, address) = bind(listen).await?;
     tasks.spawn(login::catch_up(context.clone()).boxed());
-    tasks.spawn(peers::serve(context.clone(), routes::questions()).boxed());
+    tasks.spawn(peer_query::serve(context.clone(), routes::questions()).boxed());
     tasks.spawn(serve(listener, context, front).boxed());
     Ok(address)
 }
@@ -129,13 +129,13 @@ pub fn context(parts: AdminParts) -> AdminContext {
         records: Records::new(parts.meta.clone()),
         backups: Arc::new(Semaphore::new(1)),
         gauges: Arc::new(usage::Gauges::of(&parts)),
-        desk: Arc::new(login::Desk::of(&parts)),
+        desk: Arc::new(login::LoginState::of(&parts)),
         metrics: Arc::new(Metrics::new(parts.clone())),
         metrics_need_viewer: parts.config.cluster.as_ref().is_some_and(|of| of.metrics_need_viewer),
         history: Arc::new(History::new(parts.clone())),
         diagnosis: Arc::default(),
         moves: Arc::default(),
-        live: live::Desk::default(),
+        live: live::CollectorHandle::default(),
         parts: Arc::new(parts),
     }
 }
@@ -151,13 +151,13 @@ pub struct AdminContext {
     /// Held by the one backup or restore that is in progress.
     backups: Arc<Semaphore>,
     gauges: Arc<usage::Gauges>,
-    desk: Arc<login::Desk>,
+    desk: Arc<login::LoginState>,
     metrics: Arc<Metrics>,
     metrics_need_viewer: bool,
     history: Arc<History>,
     diagnosis: Arc<overview::Diagnosis>,
-    moves: Arc<moves::Moves>,
-    live: live::Desk,
+    moves: Arc<client_moves::Moves>,
+    live: live::CollectorHandle,
 }
 
 impl std::ops::Deref for AdminContext {

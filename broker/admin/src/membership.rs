@@ -7,15 +7,15 @@ use broker_admin_api::{
     Reason, RemoveRequest, TransferAccepted, TransferRequest, path,
 };
 use broker_core::types::NodeId as CoreNodeId;
-use broker_records::audit::Note;
+use broker_records::audit::AuditNote;
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::route::{Answer, Call, Route, post};
 use super::status;
-use broker_cluster::meta::MetaStatus;
+use broker_cluster::raft::GroupStatus;
 use broker_services::audit::acted;
 
-fn changed(status: &MetaStatus) -> Json<MembershipChanged> {
+fn changed(status: &GroupStatus) -> Json<MembershipChanged> {
     Json(MembershipChanged {
         membership_log_index: status.membership_log_index.unwrap_or(0),
         members: status::members(&status.members),
@@ -42,12 +42,12 @@ async fn bootstrap(Call(context, _, request): Call<BootstrapRequest>) -> Answer<
     if request.cluster_id != *own {
         let message =
             format!("cluster_id {:?}: this broker is configured with {own:?}", request.cluster_id);
-        return Err(Refusal::new(Reason::InvalidField, message));
+        return Err(ApiError::new(Reason::InvalidField, message));
     }
     let this = context.links.node_id();
     if core(request.node_id) != this {
         let message = format!("node_id {}: this broker is {this}", request.node_id);
-        return Err(Refusal::new(Reason::InvalidField, message));
+        return Err(ApiError::new(Reason::InvalidField, message));
     }
     tracing::info!(node_id = %this, "bootstrapping the cluster");
     Ok(changed(&context.meta.bootstrap().await?))
@@ -71,7 +71,7 @@ async fn demote(Call(context, actor, request): Call<DemoteRequest>) -> Answer<Me
     tracing::info!(node_id = %request.node_id, "demoting a voter to learner");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     let status = context.meta.demote(node, expected).await?;
-    acted(Note::action(actor, format!("took the vote of the member {node}")));
+    acted(AuditNote::action(actor, format!("took the vote of the member {node}")));
     Ok(changed(&status))
 }
 
@@ -79,7 +79,7 @@ async fn remove(Call(context, actor, request): Call<RemoveRequest>) -> Answer<Me
     tracing::info!(node_id = %request.node_id, "removing a member");
     let (node, expected) = (core(request.node_id), request.expected_membership_log_index);
     let status = context.meta.remove(node, expected).await?;
-    acted(Note::action(actor, format!("removed the member {node}")));
+    acted(AuditNote::action(actor, format!("removed the member {node}")));
     Ok(changed(&status))
 }
 
@@ -88,6 +88,6 @@ async fn transfer(
 ) -> Answer<TransferAccepted> {
     let to = context.meta.transfer_leader(request.to.map(core)).await?;
     tracing::info!(node_id = %to, "transferring leadership");
-    acted(Note::action(actor, format!("handed leadership to the member {to}")));
+    acted(AuditNote::action(actor, format!("handed leadership to the member {to}")));
     Ok(Json(TransferAccepted { to: NodeId(to.0) }))
 }

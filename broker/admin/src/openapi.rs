@@ -11,7 +11,7 @@ use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Value, json};
 
-use super::refusal::Refusal;
+use super::api_error::ApiError;
 use super::route::{Body, Call, Route};
 
 /// The document, as JSON.
@@ -166,7 +166,7 @@ impl<T: JsonSchema> Output for Json<T> {
     }
 }
 
-impl<T: Output> Output for Result<T, Refusal> {
+impl<T: Output> Output for Result<T, ApiError> {
     fn describe(operation: &mut Operation<'_>) {
         T::describe(operation);
     }

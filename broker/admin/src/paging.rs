@@ -5,19 +5,19 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::console::invalid;
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::record_edits::invalid;
 
 const LIMIT_DEFAULT: usize = 100;
 pub(super) const LIMIT_MAX: usize = 1_000;
 
 /// Validates the requested page size.
-pub(super) fn limit(asked: Option<usize>) -> Result<usize, Refusal> {
+pub(super) fn limit(asked: Option<usize>) -> Result<usize, ApiError> {
     at_most(asked.unwrap_or(LIMIT_DEFAULT), LIMIT_MAX)
 }
 
 /// Validates a page size against a custom maximum.
-pub(super) fn at_most(limit: usize, max: usize) -> Result<usize, Refusal> {
+pub(super) fn at_most(limit: usize, max: usize) -> Result<usize, ApiError> {
     let fitting = Some(limit).filter(|limit| (1..=max).contains(limit));
     fitting.ok_or_else(|| invalid(format!("limit {limit}: must be 1 to {max}")))
 }
@@ -26,7 +26,7 @@ pub(super) fn at_most(limit: usize, max: usize) -> Result<usize, Refusal> {
 pub(super) fn key_in<K: DeserializeOwned>(
     field: &str,
     cursor: Option<&str>,
-) -> Result<Option<K>, Refusal> {
+) -> Result<Option<K>, ApiError> {
     let read = |text| serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(text).ok()?).ok();
     let unread = || invalid(format!("{field}: must be the previous page's `next`, or omitted"));
     cursor.map(|text| read(text).ok_or_else(unread)).transpose()

@@ -6,15 +6,15 @@ use axum::Json;
 use axum::extract::Path;
 use broker_admin_api::AdminRole::Administrator;
 use broker_admin_api::{PolicyChangeApplied, Reason, path};
-use broker_extension::{ExtensionRecord, Piece};
-use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
+use broker_extension::{ExtensionRecord, ModuleChunk};
+use broker_integration_spec::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::{BucketIndex, BucketKeys, PolicyChange, PolicyDigests, Record};
 use broker_records::{Kind as _, Owner, Ownership, RecordKey};
 use broker_schema::SchemaRecord;
 
 use super::AdminContext;
+use super::api_error::ApiError;
 use super::caller::Caller;
-use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, get, post};
 use broker_cluster::records::SyncError;
 
@@ -28,7 +28,7 @@ const READABLE_KINDS: [&str; 7] = [
     BridgeRecord::KIND,
     SchemaRecord::KIND,
     ExtensionRecord::KIND,
-    Piece::KIND,
+    ModuleChunk::KIND,
     StreamRecord::KIND,
 ];
 
@@ -66,7 +66,7 @@ async fn digests(context: AdminContext) -> Json<PolicyDigests> {
 
 async fn bucket(context: AdminContext, Path(number): Path<String>) -> Answer<BucketKeys> {
     let number: BucketIndex = number.parse().map_err(|_| {
-        Refusal::new(
+        ApiError::new(
             Reason::BadRequest,
             format!("bucket {number:?} must be a number from 0 to 255"),
         )
@@ -91,7 +91,7 @@ async fn change(
             Ok(Json(PolicyChangeApplied { revision: change.to.to_string(), log_index }))
         }
         Err(error @ SyncError::Moved { current, .. }) => {
-            Err(Refusal::revision_mismatch(error.to_string(), current.to_string()))
+            Err(ApiError::revision_mismatch(error.to_string(), current.to_string()))
         }
         Err(SyncError::Records(error)) => Err(error.into()),
     }

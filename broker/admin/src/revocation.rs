@@ -10,8 +10,8 @@ use broker_revocation::{
     ListChanges, ListQuery, REVOCATION_LEVEL, RevokeRequest, Revoked, SHARD_COUNT, Shard,
 };
 
+use super::api_error::ApiError;
 use super::paging;
-use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, post};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -30,7 +30,7 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
             "revocation needs feature level {REVOCATION_LEVEL}, and the cluster is at {level}: finish \
              the upgrade of all brokers, and remove cluster.feature_level_max if it is set"
         );
-        return Err(Refusal::new(Reason::FeatureLevelTooLow, message));
+        return Err(ApiError::new(Reason::FeatureLevelTooLow, message));
     }
     let now = jiff::Timestamp::now().as_second();
     let plan = |policy: &Policy| match broker_revocation::revoke(policy, &request.certificates, now)
@@ -39,7 +39,7 @@ async fn revoke(Call(context, actor, request): Call<RevokeRequest>) -> Answer<Re
         Err(message) => (Edit::new(Owner::Console), Err(message)),
     };
     let edited = context.records.edit(&actor, plan).await?;
-    let added = edited.value.map_err(|message| Refusal::new(Reason::InvalidField, message))?;
+    let added = edited.value.map_err(|message| ApiError::new(Reason::InvalidField, message))?;
     let enforced = !request.no_wait && context.records.enforced(edited.serial).await.is_empty();
     Ok(Json(Revoked { added, enforced }))
 }
@@ -56,7 +56,7 @@ async fn search(Call(context, _, query): Call<RevocationQuery>) -> Answer<Revoca
 }
 
 /// Reads only the shards needed. Rows are ordered by shard, serial number and issuer.
-fn page(policy: &Policy, query: &RevocationQuery) -> Result<RevocationPage, Refusal> {
+fn page(policy: &Policy, query: &RevocationQuery) -> Result<RevocationPage, ApiError> {
     let (limit, wanted) = (paging::limit(query.limit)?, broker_tls::serial_digits(&query.search));
     let after = paging::key_in::<(usize, _, _)>("after", query.after.as_deref())?;
     let numbers = after.as_ref().map_or(0, |(number, ..)| *number)..=SHARD_COUNT;

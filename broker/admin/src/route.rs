@@ -15,22 +15,22 @@ use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
 use super::AdminContext;
+use super::api_error::ApiError;
 use super::openapi::{Described, Operation};
-use super::refusal::Refusal;
 
-pub(super) type Answer<T> = Result<Json<T>, Refusal>;
+pub(super) type Answer<T> = Result<Json<T>, ApiError>;
 pub(super) type Body<T> = Result<Json<T>, JsonRejection>;
 
 /// The arguments of an authenticated request: the context, the `Actor` or `Caller`, and the JSON body.
 pub(super) struct Call<T, Who = Actor>(pub(super) AdminContext, pub(super) Who, pub(super) T);
 
 impl<T: DeserializeOwned, Who: Send + Sync + 'static> FromRequest<AdminContext> for Call<T, Who> {
-    type Rejection = Refusal;
+    type Rejection = ApiError;
 
-    async fn from_request(mut request: Request, context: &AdminContext) -> Result<Self, Refusal> {
+    async fn from_request(mut request: Request, context: &AdminContext) -> Result<Self, ApiError> {
         let who = request.extensions_mut().remove::<Who>();
         let who =
-            who.ok_or_else(|| Refusal::new(Reason::Internal, "the route requires no role"))?;
+            who.ok_or_else(|| ApiError::new(Reason::Internal, "the route requires no role"))?;
         let Json(body) = Json::<T>::from_request(request, &()).await?;
         Ok(Self(context.clone(), who, body))
     }

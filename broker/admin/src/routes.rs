@@ -14,11 +14,11 @@ use broker_kinds::table::ALL;
 use broker_process::blocking::spawn_blocking;
 use serde_json::Value;
 
-use super::guard::{self, Guard};
-use super::peers::Served;
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::auth_guard::{self, Guard};
+use super::peer_query::QueryHandler;
 use super::route::{Answer, Route, get};
-use super::{AdminContext, extensions, rules, schemas, status, streams};
+use super::{AdminContext, extensions, integrations, schemas, status, streams};
 
 /// Longer than the timeout of a Raft operation.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -41,31 +41,31 @@ const OF_CLUSTERS: [&str; 9] = [
 pub(super) fn table() -> impl Iterator<Item = Route> {
     let areas = [
         vec![
-            get(Viewer, path::WHOAMI, guard::whoami, "Returns the caller's name and role."),
+            get(Viewer, path::WHOAMI, auth_guard::whoami, "Returns the caller's name and role."),
             get(Viewer, path::OPENAPI, document, "Returns this document."),
         ],
-        super::access::routes(),
+        super::authorisation::routes(),
         super::audit::routes(),
         super::backup::routes(),
         super::bans::routes(),
-        super::binding::routes(),
+        super::role_binding::routes(),
         super::certificates::routes(),
         super::clients::routes(),
         super::cluster::routes(),
-        super::definitions::routes(),
+        super::integration_specs::routes(),
         super::drain::routes(),
         super::history::routes(),
         super::login::routes(),
         super::membership::routes(),
         super::live::routes(),
         super::messages::routes(),
-        super::moves::routes(),
+        super::client_moves::routes(),
         super::overview::routes(),
-        super::person::routes(),
+        super::personal_data::routes(),
         super::policy::routes(),
         super::revocation::routes(),
-        super::rights::routes(),
-        super::rule_trial::routes(),
+        super::access_control::routes(),
+        super::rule_dry_run::routes(),
         super::status::routes(),
         super::timeline::routes(),
         super::token::routes(),
@@ -74,7 +74,7 @@ pub(super) fn table() -> impl Iterator<Item = Route> {
 }
 
 /// Handlers for all peer queries.
-pub(super) fn questions() -> Vec<Served> {
+pub(super) fn questions() -> Vec<QueryHandler> {
     let areas = [
         super::clients::questions(),
         super::certificates::questions(),
@@ -89,9 +89,9 @@ pub(super) fn questions() -> Vec<Served> {
 }
 
 /// The routes and peer queries of a declared kind. Sinks and bridges share those of rules.
-fn of_kind(kind: Kind) -> (Vec<Route>, Vec<Served>) {
+fn of_kind(kind: Kind) -> (Vec<Route>, Vec<QueryHandler>) {
     match kind {
-        Kind::Rule => (rules::routes(), rules::questions()),
+        Kind::Rule => (integrations::routes(), integrations::questions()),
         Kind::Schema => (schemas::routes(), schemas::questions()),
         Kind::Extension => (extensions::routes(), extensions::questions()),
         Kind::Stream => (streams::routes(), Vec::new()),
@@ -121,7 +121,7 @@ pub(super) fn routes(context: AdminContext) -> Router {
         None => handler,
         Some(needed) => {
             let guard = Guard { context: context.clone(), needed, path: path.into() };
-            handler.route_layer(from_fn_with_state(guard, guard::check))
+            handler.route_layer(from_fn_with_state(guard, auth_guard::check))
         }
     };
     let is_alone = context.gauges.config.cluster.is_none();
@@ -142,17 +142,17 @@ pub(super) fn routes(context: AdminContext) -> Router {
         )
     });
     router
-        .fallback(async || Refusal::new(Reason::NotFound, "no such path in the admin API"))
+        .fallback(async || ApiError::new(Reason::NotFound, "no such path in the admin API"))
         .method_not_allowed_fallback(wrong_method)
         .with_state(context)
 }
 
-async fn no_cluster() -> Refusal {
-    Refusal::new(Reason::NotFound, "this route is for clusters, and this broker is stand-alone")
+async fn no_cluster() -> ApiError {
+    ApiError::new(Reason::NotFound, "this route is for clusters, and this broker is stand-alone")
 }
 
-async fn wrong_method() -> Refusal {
-    Refusal::new(Reason::MethodNotAllowed, "method not allowed for this path")
+async fn wrong_method() -> ApiError {
+    ApiError::new(Reason::MethodNotAllowed, "method not allowed for this path")
 }
 
 /// Applies the request timeout, which includes reading the body.
@@ -161,7 +161,7 @@ async fn in_time(request: Request, next: Next) -> Response {
         Ok(response) => response,
         Err(_) => {
             let message = "the request timed out; it may still take effect";
-            Refusal::new(Reason::Timeout, message).into_response()
+            ApiError::new(Reason::Timeout, message).into_response()
         }
     }
 }
@@ -182,7 +182,7 @@ async fn readyz(context: AdminContext) -> (StatusCode, String) {
     }
 }
 
-async fn metrics(context: AdminContext) -> Result<String, Refusal> {
+async fn metrics(context: AdminContext) -> Result<String, ApiError> {
     // Sampling many queues would hold up the acceptors, which share this thread.
     Ok(spawn_blocking(move || context.metrics.text()).await?)
 }

@@ -18,8 +18,8 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use super::AdminContext;
+use super::auth_guard::{ConnectionAuth, Peer};
 use super::caller::Certificate;
-use super::guard::{Peer, Proof};
 use super::routes::{open_routes, routes};
 
 /// Slots reserved for connections with an administrator certificate. Excess ones are closed.
@@ -126,7 +126,7 @@ async fn connection(
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate =
         leaf.and_then(|leaf| Certificate::read(leaf, &port.context.identity.cluster_id));
-    let peer = Peer::new(address, certificate.map(Proof::Certificate));
+    let peer = Peer::new(address, certificate.map(ConnectionAuth::Certificate));
     serve_peer(stream, port, peer).await
 }
 

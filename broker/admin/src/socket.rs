@@ -11,7 +11,7 @@ use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
 use super::AdminContext;
-use super::guard::{Peer, Proof};
+use super::auth_guard::{ConnectionAuth, Peer};
 use super::routes::routes;
 use super::serve::with_peer;
 
@@ -63,7 +63,7 @@ async fn accept(listener: UnixListener, context: AdminContext) {
         // A client may have connected before the file mode was set.
         let allowed = [0, rustix::process::geteuid().as_raw()];
         if let Some(peer) = socket.peer_cred().ok().filter(|peer| allowed.contains(&peer.uid())) {
-            let peer = Peer::new(None, Some(Proof::User(peer.uid())));
+            let peer = Peer::new(None, Some(ConnectionAuth::User(peer.uid())));
             open.spawn(requests(socket, with_peer(&router, peer), OPEN_HEAD_TIMEOUT));
         }
     }

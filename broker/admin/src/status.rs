@@ -11,7 +11,7 @@ use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 
 use super::AdminContext;
 use super::route::{Route, get};
-use broker_cluster::meta::{MetaMember, MetaPhase, MetaRole, MetaStatus};
+use broker_cluster::raft::{GroupStatus, RaftMember, RaftPhase, RaftRole};
 use broker_cluster::threads::GateState;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -38,10 +38,10 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         cluster_feature_level: level.into(),
         state: match meta.phase {
             _ if draining => BrokerState::Draining,
-            MetaPhase::Uninitialised => BrokerState::Uninitialised,
+            RaftPhase::Uninitialised => BrokerState::Uninitialised,
             // Includes leader elections, during which clients are still accepted.
             _ if context.gate.is_open() => BrokerState::Serving,
-            MetaPhase::Joining | MetaPhase::Serving => BrokerState::Joining,
+            RaftPhase::Joining | RaftPhase::Serving => BrokerState::Joining,
         },
         ready: ready_message.is_none(),
         ready_message: ready_message.unwrap_or_default(),
@@ -51,7 +51,7 @@ pub(super) fn read(context: &AdminContext) -> BrokerStatus {
         connects: Some(connects(context)),
         sessions: readings().map(|engine| engine.sessions).sum(),
         drain: super::drain::read(context),
-        moves: Some(super::moves::read(context)),
+        moves: Some(super::client_moves::read(context)),
         config_digest: context.config_digest.clone(),
         certificates: certificates(context),
         peers: peers(context, &meta),
@@ -88,8 +88,8 @@ pub(super) fn readiness(context: &AdminContext) -> Option<String> {
     }
 }
 
-pub(super) fn members(members: &[MetaMember]) -> Vec<Member> {
-    let one = |member: &MetaMember| Member {
+pub(super) fn members(members: &[RaftMember]) -> Vec<Member> {
+    let one = |member: &RaftMember| Member {
         node_id: NodeId(member.node.0),
         name: member.name.clone(),
         voter: member.is_voter,
@@ -98,13 +98,13 @@ pub(super) fn members(members: &[MetaMember]) -> Vec<Member> {
     members.iter().map(one).collect()
 }
 
-fn raft(meta: &MetaStatus) -> RaftStatus {
+fn raft(meta: &GroupStatus) -> RaftStatus {
     RaftStatus {
         role: match meta.role {
-            MetaRole::Leader => Role::Leader,
-            MetaRole::Follower => Role::Follower,
-            MetaRole::Learner => Role::Learner,
-            MetaRole::None => Role::None,
+            RaftRole::Leader => Role::Leader,
+            RaftRole::Follower => Role::Follower,
+            RaftRole::Learner => Role::Learner,
+            RaftRole::None => Role::None,
         },
         term: meta.term,
         leader: meta.leader.map(|leader| NodeId(leader.0)),
@@ -137,7 +137,7 @@ fn policy(context: &AdminContext) -> PolicyStatus {
     }
 }
 
-fn peers(context: &AdminContext, meta: &MetaStatus) -> Vec<PeerLink> {
+fn peers(context: &AdminContext, meta: &GroupStatus) -> Vec<PeerLink> {
     let links = context.links.status();
     let mut peers: Vec<PeerLink> = links
         .live

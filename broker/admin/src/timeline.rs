@@ -9,13 +9,13 @@ use broker_admin_api::{
     ClientEvent, ClientEventKind, ClientEventPage, ClientEventQuery, FlappingList, Gathered,
     Successor, path,
 };
-use broker_core::timeline::{self, Entry, FLAPPING_WINDOW_SECONDS, Position, Restless};
+use broker_core::timeline::{self, Entry, FLAPPING_WINDOW_SECONDS, FlapStats, Position};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::peers::{Question, Served, everywhere};
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, get, post};
 use super::workers::inspect;
 use super::{AdminContext, paging};
@@ -30,8 +30,12 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<Events>(), Served::of::<Successors>(), Served::of::<Attempts>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![
+        QueryHandler::of::<Events>(),
+        QueryHandler::of::<Successors>(),
+        QueryHandler::of::<Attempts>(),
+    ]
 }
 
 /// Entries of one broker.
@@ -45,7 +49,7 @@ struct Found {
 async fn read(
     context: &AdminContext,
     is_wanted: impl Fn(&Entry) -> bool,
-) -> Result<Found, Refusal> {
+) -> Result<Found, ApiError> {
     let started_at = u64::try_from(context.started_at).unwrap_or(0);
     let mut found = Found { entries: Vec::new(), remembered_since_ms: started_at * 1_000 };
     for worker in context.workers.iter() {
@@ -64,7 +68,7 @@ async fn read(
 pub(super) async fn of_user(
     context: &AdminContext,
     username: &str,
-) -> Result<Vec<ClientEvent>, Refusal> {
+) -> Result<Vec<ClientEvent>, ApiError> {
     let mut entries = read(context, |entry| entry.is_of(username)).await?.entries;
     let broker = context.links.name().to_owned();
     let listed = move || {
@@ -78,11 +82,11 @@ pub(super) async fn of_user(
 #[derive(Serialize, Deserialize)]
 struct Events(ClientEventQuery);
 
-impl Question for Events {
+impl PeerQuery for Events {
     const NAME: &'static str = "client-events";
     type Part = Found;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, ApiError> {
         let (query, broker) = (self.0, context.links.name());
         let limit = paging::limit(query.limit)?;
         let before = paging::key_in::<(Position, String)>("before", query.before.as_deref())?;
@@ -125,11 +129,11 @@ async fn events(
 #[derive(Serialize, Deserialize)]
 struct Successors(Vec<Entry>);
 
-impl Question for Successors {
+impl PeerQuery for Successors {
     const NAME: &'static str = "client-successors";
     type Part = Vec<Option<Entry>>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let mut by_client: HashMap<_, Vec<Entry>> =
             self.0.iter().map(|entry| (entry.client_id.clone(), Vec::new())).collect();
         let found = read(context, |entry| by_client.contains_key(&entry.client_id)).await?;
@@ -153,7 +157,7 @@ async fn name_successors(
     context: &AdminContext,
     actor: &Actor,
     replaced: Vec<(&Entry, &mut ClientEvent)>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if replaced.is_empty() {
         return Ok(());
     }
@@ -177,16 +181,16 @@ async fn name_successors(
 #[derive(Serialize, Deserialize)]
 struct Attempts;
 
-impl Question for Attempts {
+impl PeerQuery for Attempts {
     const NAME: &'static str = "client-attempts";
-    type Part = Vec<Restless>;
+    type Part = Vec<FlapStats>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0);
         let since = now.saturating_sub(u64::from(FLAPPING_WINDOW_SECONDS) * 1_000);
         let found = read(context, |entry| entry.at_ms >= since).await?;
         let summed = move || {
-            let mut sums = Restless::summed(found.entries.iter().filter_map(Restless::of));
+            let mut sums = FlapStats::summed(found.entries.iter().filter_map(FlapStats::of));
             sums.truncate(RESTLESS_MAX);
             sums
         };

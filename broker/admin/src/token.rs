@@ -11,10 +11,10 @@ use broker_records::Kind;
 use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 
+use super::api_error::ApiError;
 use super::login::fingerprint;
-use super::refusal::Refusal;
 use super::route::{Answer, Call, Route, get, post};
-use super::{AdminContext, console};
+use super::{AdminContext, record_edits};
 
 /// Token prefix, which lets secret scanners detect leaks.
 const PREFIX: &str = "dunlin_";
@@ -93,10 +93,10 @@ async fn create(Call(context, actor, body): Call<TokenRequest>) -> Answer<TokenC
     let seconds = lifetime_seconds.unwrap_or(DEFAULT_DAYS * DAY_SECONDS);
     if !(1..=DAYS_MAX * DAY_SECONDS).contains(&seconds) {
         let message = format!("lifetime_seconds {seconds}: must be 1 second to {DAYS_MAX} days");
-        return Err(Refusal::new(Reason::InvalidField, message));
+        return Err(ApiError::new(Reason::InvalidField, message));
     }
     let secret = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
-        .map_err(|_| Refusal::new(Reason::Internal, "cannot generate random bytes"))?;
+        .map_err(|_| ApiError::new(Reason::Internal, "cannot generate random bytes"))?;
     let created_at = jiff::Timestamp::now().as_second();
     let expires_at = created_at.saturating_add_unsigned(seconds);
     let (record, token) =
@@ -104,12 +104,12 @@ async fn create(Call(context, actor, body): Call<TokenRequest>) -> Answer<TokenC
     let may_replace = |old: Token| {
         let message = format!("the token {} exists: revoke it, or choose another name", old.name());
         let has_expired = old.summary.expires_at <= created_at;
-        has_expired.then_some(()).ok_or_else(|| Refusal::new(Reason::AlreadyExists, message))
+        has_expired.then_some(()).ok_or_else(|| ApiError::new(Reason::AlreadyExists, message))
     };
-    console::put(&context, &actor, &record, may_replace).await?;
+    record_edits::put(&context, &actor, &record, may_replace).await?;
     Ok(Json(TokenCreated { token, summary: record.summary }))
 }
 
 async fn revoke(Call(context, actor, body): Call<NameRequest>) -> Answer<RoleChanged> {
-    console::remove::<Token>(&context, &actor, &body.name).await.map(Json)
+    record_edits::remove::<Token>(&context, &actor, &body.name).await.map(Json)
 }

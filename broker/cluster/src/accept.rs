@@ -56,7 +56,11 @@ async fn accept(
     Ok((tcp, address, permit))
 }
 
-async fn greet(shared: &Shared, tcp: TcpStream, address: SocketAddr) -> Option<handshake::Greeted> {
+async fn greet(
+    shared: &Shared,
+    tcp: TcpStream,
+    address: SocketAddr,
+) -> Option<handshake::Established> {
     let tls = shared.tls.as_ref()?.load_full();
     match handshake::accept(shared, &tls, tcp, address).await {
         Ok(greeted) => Some(greeted),
@@ -72,7 +76,7 @@ async fn greet(shared: &Shared, tcp: TcpStream, address: SocketAddr) -> Option<h
     }
 }
 
-async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) {
+async fn serve(shared: &Arc<Shared>, greeted: handshake::Established) {
     let connection = Connection::new(greeted.peer, Arc::clone(&shared.counters));
     if *shared.stop.borrow() {
         return;

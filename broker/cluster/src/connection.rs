@@ -18,7 +18,7 @@ use tokio::sync::{Notify, oneshot};
 use super::frame::{FRAME_BODY_BYTES_MAX, Frame, FrameError, FrameKind, append_frame, split_frame};
 use super::link_types::{LinkError, LinkTiming, PeerHandler};
 use super::links::Counters;
-use super::replier::{AnswerSink, Replier};
+use super::replier::{Replier, ResponseSink};
 use broker_process::sync::lock;
 
 /// Send buffer size at which droppable frames are dropped.
@@ -261,7 +261,7 @@ impl Connection {
             kind => {
                 let replier = match frame.id {
                     0 => Replier::silent(),
-                    id => Replier::new(Arc::clone(self) as Arc<dyn AnswerSink>, id),
+                    id => Replier::new(Arc::clone(self) as Arc<dyn ResponseSink>, id),
                 };
                 match handlers.load().iter().find(|(kinds, _)| kinds.contains(&kind)) {
                     Some((_, handler)) => {
@@ -360,7 +360,7 @@ impl Drop for Call {
     }
 }
 
-impl AnswerSink for Connection {
+impl ResponseSink for Connection {
     fn answer(&self, id: u64, answer: Result<&[u8], &str>) {
         // A short frame fails only on a closed link, which the requester detects anyway.
         let fail = |reason: &str| drop(self.push(FrameKind::FAILURE, id, reason.as_bytes()));

@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 use super::connection::Connection;
 use super::handshake::{self, HandshakeError};
 use super::links::{Registered, Shared};
+use broker_process::critical;
 use broker_process::sync::lock;
-use broker_process::vital;
 
 /// The dial task for one address. It is stopped when discovery drops the address.
 struct Dialler {
@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             diallers.entry(address).or_insert_with(|| {
                 let forget = Arc::new(Notify::new());
                 let dialling = dial_for_ever(Arc::clone(&shared), address, Arc::clone(&forget));
-                let task = tokio::spawn(vital::task("a peer dialler", dialling));
+                let task = tokio::spawn(critical::task("a peer dialler", dialling));
                 Dialler { forget, task }
             });
         }
@@ -106,7 +106,7 @@ async fn dial_for_ever(shared: Arc<Shared>, address: SocketAddr, forget: Arc<Not
 }
 
 /// Drives a new link until it closes. Returns false if the node already has a link.
-async fn serve(shared: &Arc<Shared>, greeted: handshake::Greeted) -> bool {
+async fn serve(shared: &Arc<Shared>, greeted: handshake::Established) -> bool {
     let connection = Connection::new(greeted.peer, Arc::clone(&shared.counters));
     if *shared.stop.borrow() || !shared.add_dialled(&connection) {
         return false;

@@ -10,7 +10,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
-use broker_core::stored::MessageStore;
+use broker_core::message_store::MessageStore;
 use broker_core::types::{Millis, NodeId};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
@@ -173,7 +173,7 @@ pub trait WallClock: Copy + Send + Sync + 'static {
 
 /// Spawns a detached task. Other tasks depend on it, so a panic stops the process.
 pub fn spawn<E: Environment>(task: impl Future<Output = ()> + Send + 'static) {
-    drop(E::Runtime::spawn(broker_process::vital::task("a task of the cluster thread", task)));
+    drop(E::Runtime::spawn(broker_process::critical::task("a task of the cluster thread", task)));
 }
 
 /// Size of the log entry cache, used for replication and for applying entries.

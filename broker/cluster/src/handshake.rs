@@ -15,7 +15,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::connection::Peer;
 use super::frame::{Frame, FrameKind, append_frame, split_frame};
-use super::hello::{Hello, Unfit, refusal};
+use super::hello::{Hello, HelloError, refusal};
 use super::link_types::{LinksConfig, Refusal, RefusalKind};
 use super::links::Shared;
 use super::version;
@@ -39,7 +39,7 @@ pub(super) enum HandshakeError {
 }
 
 /// A completed handshake: the peer, its stream and any bytes read ahead.
-pub(super) struct Greeted {
+pub(super) struct Established {
     pub(super) peer: Peer,
     pub(super) stream: TlsStream<BufReader<TcpStream>>,
     pub(super) received: BytesMut,
@@ -55,7 +55,7 @@ pub(super) async fn dial(
     shared: &Shared,
     tls: &PeerTls,
     address: SocketAddr,
-) -> Result<Greeted, HandshakeError> {
+) -> Result<Established, HandshakeError> {
     let config = &shared.config;
     within(config.timing.handshake_timeout, async {
         let tcp = TcpStream::connect(address).await.map_err(broken)?;
@@ -82,7 +82,7 @@ pub(super) async fn dial(
         }
         let hello = read_hello(address, &names, &frame)?;
         let peer = judge(shared, address, &names, hello)?;
-        Ok(Greeted { peer, stream, received })
+        Ok(Established { peer, stream, received })
     })
     .await
 }
@@ -93,7 +93,7 @@ pub(super) async fn accept(
     tls: &PeerTls,
     tcp: TcpStream,
     address: SocketAddr,
-) -> Result<Greeted, HandshakeError> {
+) -> Result<Established, HandshakeError> {
     let config = &shared.config;
     within(config.timing.handshake_timeout, async {
         tcp.set_nodelay(true).map_err(broken)?;
@@ -110,7 +110,7 @@ pub(super) async fn accept(
         match judged {
             Ok(peer) => {
                 send_hello(config, &mut stream).await?;
-                Ok(Greeted { peer, stream, received })
+                Ok(Established { peer, stream, received })
             }
             Err(HandshakeError::IsThisNode) => {
                 // This process dialled itself. The HELLO lets the dialler detect that.
@@ -204,8 +204,8 @@ fn judge(
             version,
             feature_level_max: hello.speaks.feature_level_max,
         }),
-        Err(Unfit::IsThisNode) => Err(HandshakeError::IsThisNode),
-        Err(Unfit::Refused(kind, reason)) => {
+        Err(HelloError::IsThisNode) => Err(HandshakeError::IsThisNode),
+        Err(HelloError::Refused(kind, reason)) => {
             Err(refused(address, names, Some(&hello), kind, reason))
         }
     }

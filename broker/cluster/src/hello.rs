@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::frame::{Frame, FrameKind};
 use super::link_types::{LinksConfig, Refusal, RefusalKind};
-use super::version::Speaks;
+use super::version::SupportedVersions;
 use broker_tls::{CertificateNames, peer_server_name};
 
 /// Version byte before the encoded [`Hello`].
@@ -39,7 +39,7 @@ pub(super) struct Hello {
     pub(super) cluster_id: String,
     pub(super) node_id: NodeId,
     pub(super) name: String,
-    pub(super) speaks: Speaks,
+    pub(super) speaks: SupportedVersions,
 }
 
 impl Hello {
@@ -87,7 +87,7 @@ impl Hello {
             cluster_id: first.cluster_id,
             node_id: first.node_id,
             name: first.name,
-            speaks: Speaks {
+            speaks: SupportedVersions {
                 wire: first.wire,
                 feature_level_max: second.feature_level_max,
                 program: second.program,
@@ -107,7 +107,7 @@ pub(super) struct Expected<'a> {
 
 /// Why a HELLO is not accepted.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unfit {
+pub(super) enum HelloError {
     /// The node has connected to itself.
     IsThisNode,
     /// The peer is rejected.
@@ -116,7 +116,7 @@ pub(super) enum Unfit {
 
 impl Expected<'_> {
     /// Checks the peer's cluster, identity and versions. Returns the negotiated link version.
-    pub(super) fn check(&self, names: &CertificateNames, hello: &Hello) -> Result<u16, Unfit> {
+    pub(super) fn check(&self, names: &CertificateNames, hello: &Hello) -> Result<u16, HelloError> {
         self.check_identity(names, hello)?;
         let (ours, theirs) = (&self.config.speaks, &hello.speaks);
         let Some(version) = ours.agree(theirs) else {
@@ -130,7 +130,7 @@ impl Expected<'_> {
                 ours.wire.0,
                 ours.wire.1
             );
-            return Err(Unfit::Refused(RefusalKind::Version, text));
+            return Err(HelloError::Refused(RefusalKind::Version, text));
         };
         if theirs.feature_level_max < self.feature_level {
             let text = format!(
@@ -138,14 +138,14 @@ impl Expected<'_> {
                  upgrade it to the version that the other brokers run ({})",
                 theirs.program, theirs.feature_level_max, self.feature_level, ours.program
             );
-            return Err(Unfit::Refused(RefusalKind::FeatureLevel, text));
+            return Err(HelloError::Refused(RefusalKind::FeatureLevel, text));
         }
         Ok(version)
     }
 
-    fn check_identity(&self, names: &CertificateNames, hello: &Hello) -> Result<(), Unfit> {
+    fn check_identity(&self, names: &CertificateNames, hello: &Hello) -> Result<(), HelloError> {
         let config = self.config;
-        let refuse = |kind, text: String| Err(Unfit::Refused(kind, text));
+        let refuse = |kind, text: String| Err(HelloError::Refused(kind, text));
         if hello.cluster_id != config.cluster_id {
             return refuse(
                 RefusalKind::Cluster,
@@ -176,7 +176,7 @@ impl Expected<'_> {
         }
         if hello.node_id == config.node_id {
             return match hello.name == config.name {
-                true => Err(Unfit::IsThisNode),
+                true => Err(HelloError::IsThisNode),
                 false => refuse(
                     RefusalKind::NodeId,
                     "broker has this broker's node id: a copied data directory; start it with an \
@@ -232,7 +232,7 @@ mod tests {
             cluster_id: "01K".to_owned(),
             node_id: NodeId(7),
             name: "b".to_owned(),
-            speaks: Speaks::default(),
+            speaks: SupportedVersions::default(),
         }
     }
 

@@ -4,7 +4,6 @@
 //! semantics are in `broker_core`.
 
 mod accept;
-mod closings;
 mod connection;
 mod dial;
 mod discovery;
@@ -14,12 +13,13 @@ mod frame;
 mod handshake;
 mod hello;
 pub mod hub;
+mod link_flapping;
 mod link_types;
 mod links;
-pub mod meta;
 pub mod node_identity;
+pub mod raft;
 pub mod records;
-mod refusals;
+mod refused_peers;
 mod replier;
 pub mod storage;
 pub mod streams;
@@ -27,7 +27,7 @@ pub mod threads;
 mod version;
 
 pub use broker_core::types::NodeId;
-pub use discovery::{Discovery, Found};
+pub use discovery::{DiscoveredPeers, Discovery};
 pub use environment::spawn;
 pub use environment::{Environment, GroupLog, PeerLinks, Process, SnapshotStorage, WallClock};
 pub use frame::{FRAME_BODY_BYTES_MAX, FrameKind};
@@ -36,5 +36,5 @@ pub use link_types::{
     RefusalKind,
 };
 pub use links::Links;
-pub use replier::{AnswerSink, Replier};
-pub use version::Speaks;
+pub use replier::{Replier, ResponseSink};
+pub use version::SupportedVersions;

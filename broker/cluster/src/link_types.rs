@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::discovery::Discovery;
 use super::frame::FRAME_BODY_BYTES_MAX;
 use super::replier::Replier;
-use super::version::Speaks;
+use super::version::SupportedVersions;
 
 /// This node's identity and peer connection settings.
 #[derive(Debug, Clone)]
@@ -21,7 +21,7 @@ pub struct LinksConfig {
     /// The cluster ID. Peers with a different one are refused.
     pub cluster_id: String,
     /// The advertised versions; by default, all that this broker supports.
-    pub speaks: Speaks,
+    pub speaks: SupportedVersions,
     /// The peer discovery method.
     pub discovery: Discovery,
     /// Intervals; the default is the production setting.

@@ -16,17 +16,17 @@ use broker_core::types::NodeId;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 
-use super::closings::Closings;
 use super::connection::{Connection, Handlers, LinkEnd, Peer};
 use super::discovery::Discovery;
 use super::hello::Expected;
+use super::link_flapping::FlapDetector;
 use super::link_types::{
     LinkError, LinkEvent, LinksConfig, LinksStatus, LiveNode, PeerHandler, Refusal, RefusalKind,
 };
-use super::refusals::Refusals;
+use super::refused_peers::Refusals;
 use super::{accept, dial};
+use broker_process::critical;
 use broker_process::sync::lock;
-use broker_process::vital;
 use broker_tls::PeerTls;
 
 /// Maximum inbound connections per node (an old one may still be closing).
@@ -63,7 +63,7 @@ pub(super) struct Shared {
 struct Registry {
     dialled: BTreeMap<NodeId, Arc<Connection>>,
     accepted: BTreeMap<NodeId, Vec<Arc<Connection>>>,
-    closings: Closings,
+    closings: FlapDetector,
 }
 
 /// All peer links of this node. Cheap to clone; dropping it stops nothing, [`Links::stop`] does.
@@ -113,8 +113,11 @@ impl Links {
     /// Starts accepting on `listener` (already bound) and dialling. Runs on the current runtime.
     pub fn start(&self, listener: tokio::net::TcpListener) {
         let accepting = accept::run(Arc::clone(&self.shared), listener);
-        tokio::spawn(vital::task("the peer acceptor", accepting));
-        tokio::spawn(vital::task("the peer discovery task", dial::run(Arc::clone(&self.shared))));
+        tokio::spawn(critical::task("the peer acceptor", accepting));
+        tokio::spawn(critical::task(
+            "the peer discovery task",
+            dial::run(Arc::clone(&self.shared)),
+        ));
     }
 
     /// Closes every link and stops accepting and dialling. Waiting requests fail.

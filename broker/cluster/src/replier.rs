@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 /// The link on which a response is sent.
-pub trait AnswerSink: Send + Sync {
+pub trait ResponseSink: Send + Sync {
     /// Sends the response or error for request `id`. Does nothing if the link has closed.
     fn answer(&self, id: u64, answer: Result<&[u8], &str>);
 }
@@ -12,13 +12,13 @@ pub trait AnswerSink: Send + Sync {
 /// response.
 #[must_use]
 pub struct Replier {
-    sink: Option<Arc<dyn AnswerSink>>,
+    sink: Option<Arc<dyn ResponseSink>>,
     id: u64,
 }
 
 impl Replier {
     /// Creates a replier for request `id`.
-    pub fn new(sink: Arc<dyn AnswerSink>, id: u64) -> Self {
+    pub fn new(sink: Arc<dyn ResponseSink>, id: u64) -> Self {
         Self { sink: Some(sink), id }
     }
 

@@ -13,7 +13,7 @@ pub(super) const NAMED_IN_FRAMES: u16 = 2;
 
 /// The versions that a broker supports, exchanged in the handshake.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Speaks {
+pub struct SupportedVersions {
     /// Minimum and maximum link protocol version.
     pub wire: (u16, u16),
     /// Highest feature level that it can read.
@@ -22,7 +22,7 @@ pub struct Speaks {
     pub program: String,
 }
 
-impl Default for Speaks {
+impl Default for SupportedVersions {
     fn default() -> Self {
         Self {
             wire: (1, NAMED_IN_FRAMES),
@@ -32,7 +32,7 @@ impl Default for Speaks {
     }
 }
 
-impl Speaks {
+impl SupportedVersions {
     /// Negotiates the link version; `None` if there is no common version.
     #[must_use]
     pub fn agree(&self, other: &Self) -> Option<u16> {
@@ -47,7 +47,8 @@ mod tests {
 
     #[test]
     fn two_brokers_speak_the_newest_version_that_both_know_or_none() {
-        let speaks = |from, to| Speaks { wire: (from, to), ..Speaks::default() };
+        let speaks =
+            |from, to| SupportedVersions { wire: (from, to), ..SupportedVersions::default() };
         let cases = [
             ((1, 2), (1, 2), Some(2)),
             ((1, 1), (1, 2), Some(1)),

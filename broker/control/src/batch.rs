@@ -1,7 +1,7 @@
 //! Parses a `$CONTROL` message into a batch of commands.
 
 use broker_policy::PasswordHash;
-use broker_policy::document::fields::{field, text};
+use broker_policy::dynsec_json::fields::{field, text};
 use broker_policy::password::{MOSQUITTO_ITERATIONS, SALT_BYTES_MIN};
 use serde_json::{Map, Value};
 

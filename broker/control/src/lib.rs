@@ -4,23 +4,23 @@
 //! and the users to disconnect. The caller commits the records, waits until they are enforced, and
 //! publishes the response. Commands, fields and errors match Mosquitto 2.1.
 
-mod about;
 mod batch;
+mod bootstrap;
+mod broker_info;
 mod dynsec;
 mod failure;
 mod response;
-mod start;
 mod state;
 
 #[cfg(test)]
 mod tests;
 
-pub use about::{About, ListenerFacts};
 pub use batch::{Batch, COMMANDS_MAX, MESSAGE_BYTES_MAX, Salt, hash_password};
+pub use bootstrap::{FIRST_USERS, first_import, first_records};
+pub use broker_info::{BrokerEndpoint, ListenerInfo};
 pub use dynsec::{Context, Outcome, Sender};
 pub use failure::Failure;
 pub use response::{Connections, Responses, refusal};
-pub use start::{FIRST_USERS, first_import, first_records};
 pub use state::State;
 
 /// The endpoint that edits clients, groups and roles.

@@ -72,7 +72,7 @@ impl Responses {
 
     /// Renders the response payload.
     pub fn render(&self, connections: &Connections) -> Vec<u8> {
-        let (mut data_room, mut error_room) = (Room(DATA_BYTES_MAX), ERROR_BYTES_MAX);
+        let (mut data_room, mut error_room) = (ByteBudget(DATA_BYTES_MAX), ERROR_BYTES_MAX);
         let mut responses = Vec::new();
         for Response { command, correlation, result } in &self.each {
             let result = match result {
@@ -89,8 +89,11 @@ impl Responses {
             let (correlation_data, data) = (correlation.as_deref(), result.ok().flatten());
             responses.push(Entry { command, error, correlation_data, data });
         }
-        serde_json::to_vec(&Answer { responses, unconfirmed_brokers: &self.unconfirmed_brokers })
-            .expect("invariant: a response always serialises")
+        serde_json::to_vec(&ResponseBody {
+            responses,
+            unconfirmed_brokers: &self.unconfirmed_brokers,
+        })
+        .expect("invariant: a response always serialises")
     }
 }
 
@@ -101,7 +104,7 @@ pub fn refusal(failure: Failure) -> Vec<u8> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Answer<'a> {
+struct ResponseBody<'a> {
     responses: Vec<Entry<'a>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     unconfirmed_brokers: &'a [String],
@@ -120,9 +123,9 @@ struct Entry<'a> {
 }
 
 /// A writer that deducts the bytes written from a budget.
-struct Room(usize);
+struct ByteBudget(usize);
 
-impl Room {
+impl ByteBudget {
     fn fit<'a>(&mut self, data: &'a Data, connections: &Connections) -> Result<View<'a>, Failure> {
         let view = match data {
             _ if self.0 == 0 => return Err(Failure::AnswerTooLong),
@@ -134,7 +137,7 @@ impl Room {
     }
 }
 
-impl std::io::Write for Room {
+impl std::io::Write for ByteBudget {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let taken = bytes.len().min(self.0);
         self.0 -= taken;

@@ -1,4 +1,4 @@
-use broker_policy::document::{DocumentForm, export, import};
+use broker_policy::dynsec_json::{DocumentForm, export, import};
 use broker_policy::{Client, Edit, Group, Policy, Record, RecordKey, Role, Settings};
 use broker_records::Owner;
 use proptest::prelude::*;

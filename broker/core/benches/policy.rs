@@ -17,7 +17,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, UserProperties, encode};
 use broker_core::engine::{
-    AuthOutcome, AuthProof, ClaimOutcome, ConnectionOrigin, Effect, Engine, EngineConfig,
+    AuthMethod, AuthOutcome, ClaimOutcome, ConnectionOrigin, Effect, Engine, EngineConfig,
 };
 use broker_core::retained::{RetainedMessage, RetainedNote, RetainedSearch, RetainedSource};
 use broker_core::types::{Claim, Millis, PacketId, ProtocolVersion};
@@ -160,7 +160,7 @@ fn answer(engine: &mut Engine, effect: Effect) {
     match effect {
         Effect::Authenticate { connection, request } => {
             let outcome =
-                AuthOutcome::Accepted { username: request.username, proof: AuthProof::None };
+                AuthOutcome::Accepted { username: request.username, proof: AuthMethod::None };
             engine.authenticated(NOW, connection, outcome);
         }
         Effect::Claim { connection, .. } => {

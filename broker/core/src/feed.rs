@@ -38,7 +38,7 @@ pub struct FeedSpec {
 
 /// A feed's read position in a stream. Persisted in the Raft log and snapshots.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FeedPlace {
+pub struct FeedPosition {
     /// The stream's name.
     pub stream: String,
     /// The start position as specified in the rule.
@@ -111,7 +111,7 @@ pub struct Publication {
 
 /// The outcome of a [`Publication`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Accepted {
+pub enum PublishOutcome {
     /// It is committed.
     Yes,
     /// It has failed a schema for this reason, and is committed as diverted or flagged.
@@ -167,7 +167,7 @@ pub enum FeedError {
 }
 
 /// One outcome per [`Publication`], in order. After an error, any of them may be committed.
-pub type Publishing = Pin<Box<dyn Future<Output = Result<Vec<Accepted>, FeedError>> + Send>>;
+pub type Publishing = Pin<Box<dyn Future<Output = Result<Vec<PublishOutcome>, FeedError>> + Send>>;
 
 /// One broker's membership of a feed. All futures are cancel-safe.
 pub trait FeedMember {

@@ -10,14 +10,14 @@ use broker_redact::Sensitive;
 
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::gate::{Memory, Remark};
 use crate::router::Message;
 use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
+use crate::validation::{HookReason, Memory};
 
 /// The extensions of one worker.
 pub trait Hooks: fmt::Debug + Send {
     /// The hooks that the extensions implement. Never changes.
-    fn interest(&self) -> Interest;
+    fn interest(&self) -> EnabledHooks;
 
     /// Whether a publish hook applies to the topic.
     fn sees(&self, topic: &str) -> bool;
@@ -26,25 +26,25 @@ pub trait Hooks: fmt::Debug + Send {
     /// through [`Engine::ruled`](crate::engine::Engine::ruled) within a time limit.
     fn ask(
         &mut self,
-        question: &Question<'_>,
+        question: &HookCall<'_>,
         memory: Option<&mut Memory>,
-    ) -> (Option<Ruling>, u64);
+    ) -> (Option<HookResult>, u64);
 }
 
 /// The hooks that at least one extension implements.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Interest {
+pub struct EnabledHooks {
     /// Clients may name any Authentication Method.
     pub authenticate: bool,
-    /// [`Subject::Connect`].
+    /// [`HookEvent::Connect`].
     pub connect: bool,
-    /// [`Subject::Subscribe`].
+    /// [`HookEvent::Subscribe`].
     pub subscribe: bool,
-    /// [`Subject::Unsubscribe`].
+    /// [`HookEvent::Unsubscribe`].
     pub unsubscribe: bool,
-    /// [`Subject::Disconnect`].
+    /// [`HookEvent::Disconnect`].
     pub disconnect: bool,
-    /// The filters of [`Subject::Deliver`].
+    /// The filters of [`HookEvent::Deliver`].
     pub deliver: Vec<String>,
     /// Whether any extension stores per-connection state.
     pub memory: bool,
@@ -52,15 +52,15 @@ pub struct Interest {
 
 /// One call of the hooks.
 #[derive(Debug, Clone, Copy)]
-pub struct Question<'a> {
+pub struct HookCall<'a> {
     /// The triggering event.
-    pub subject: Subject<'a>,
+    pub subject: HookEvent<'a>,
     /// The Client Identifier.
     pub client_id: &'a str,
     /// The username, without realm or provider.
     pub username: Option<&'a str>,
     /// `None` for a will or a delayed message.
-    pub connection: Option<Link<'a>>,
+    pub connection: Option<ConnectionInfo<'a>>,
     /// Correlates a deferred result.
     pub ticket: Ticket,
     /// The current time.
@@ -71,7 +71,7 @@ pub struct Question<'a> {
 
 /// The connection details passed to hooks.
 #[derive(Debug, Clone, Copy)]
-pub struct Link<'a> {
+pub struct ConnectionInfo<'a> {
     /// The client's address.
     pub address: Option<SocketAddr>,
     /// The listener's number.
@@ -84,7 +84,7 @@ pub struct Link<'a> {
 
 /// The event that triggers a hook call.
 #[derive(Debug, Clone, Copy)]
-pub enum Subject<'a> {
+pub enum HookEvent<'a> {
     /// A client has authenticated. Contains the requested Clean Start and Keep Alive.
     Connect(bool, u16),
     /// One filter of a SUBSCRIBE, as the client wrote it.
@@ -116,7 +116,7 @@ pub enum Ticket {
 
 /// The result of a hook call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ruling {
+pub enum HookResult {
     /// Continue unchanged.
     Pass,
     /// Replace the message. The text identifies the extension that changed it.
@@ -124,10 +124,10 @@ pub enum Ruling {
     /// Replace the filter, with this maximum QoS.
     Filter(Box<str>, QoS),
     /// Reject the operation.
-    Refused(Box<Remark>),
+    Refused(Box<HookReason>),
 }
 
-impl Ruling {
+impl HookResult {
     /// The code and the text of a refusal.
     #[must_use]
     pub fn refusal(&self) -> Option<(ReasonCode, &Sensitive)> {

@@ -3,31 +3,31 @@
 //! Nothing here opens a socket, reads a clock, draws a random number or starts a thread: bytes and
 //! times come in as arguments, frames and effects go out as values.
 
+pub mod admin_scan;
 pub mod bans;
+pub mod capture;
 pub mod claim;
 pub mod cluster_state;
 mod connection;
 pub mod engine;
 pub mod feed;
 pub mod forward;
-pub mod gate;
 pub mod hooks;
 pub mod interest;
 pub mod memory_budget;
-pub mod person;
+pub mod message_route;
+pub mod message_store;
+pub mod personal_data;
+pub mod poison_message;
 pub mod retained;
 pub mod router;
 pub mod scan;
 pub mod session;
 mod slots;
-mod sorted;
+mod sorted_list;
 pub mod state;
-pub mod stored;
-pub mod survey;
-pub mod suspicion;
-pub mod tap;
 pub mod timeline;
 pub mod token_bucket;
-pub mod way;
+pub mod validation;
 
 pub use mqtt_protocol::{codec, topic, types};

@@ -20,32 +20,33 @@ pub struct Kinds {
     /// Rules, sinks, bridges and streams.
     pub integrations: integrations::Integrations,
     /// The compiled schemas.
-    pub schemas: schemas::InForce,
+    pub schemas: schemas::ActiveSchemas,
     /// The loaded extensions.
-    pub extensions: extensions::InForce,
+    pub extensions: extensions::ActiveExtensions,
 }
 
 impl Kinds {
     /// Starts the tasks that apply the records. They start no thread until a record needs one.
     pub fn start(
         tasks: &mut JoinSet<()>,
-        (schemas, schema_site): (schemas::InForce, broker_gate::Site),
-        (extensions, site): (extensions::InForce, extensions::Site),
+        (schemas, schema_site): (schemas::ActiveSchemas, broker_validation::ValidatorContext),
+        (extensions, site): (extensions::ActiveExtensions, extensions::ExtensionEnv),
     ) -> Self {
         tasks.spawn(schemas.clone().follow(site.meta.clone(), schema_site).boxed());
         tasks.spawn(schemas.clone().log_failures().boxed());
         tasks.spawn(site.feeds.clone().judge_due().boxed());
         tasks.spawn(extensions.clone().follow(site.clone()).boxed());
-        let (integrations, supervisor) = integrations::Integrations::new(integrations::Site {
-            meta: site.meta,
-            feeds: site.feeds,
-            cluster_name: site.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
-            data_dir: site.config.data_dir.clone(),
-            readings: Default::default(),
-            schemas: schemas.clone(),
-            records_in: table::records_in,
-            plan: table::plan,
-        });
+        let (integrations, supervisor) =
+            integrations::Integrations::new(integrations::IntegrationEnv {
+                meta: site.meta,
+                feeds: site.feeds,
+                cluster_name: site.config.cluster.as_ref().map(|cluster| cluster.name.clone()),
+                data_dir: site.config.data_dir.clone(),
+                readings: Default::default(),
+                schemas: schemas.clone(),
+                records_in: table::records_in,
+                plan: table::plan,
+            });
         tasks.spawn(supervisor.run(site.config.cluster.is_some().then_some(site.gate)).boxed());
         Self { integrations, schemas, extensions }
     }

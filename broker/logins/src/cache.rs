@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use crate::finding::Reply;
-use crate::key::Key;
+use crate::cache_key::Key;
+use crate::login_result::Reply;
 
 #[derive(Debug)]
 pub(crate) struct Cache {

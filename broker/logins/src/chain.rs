@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use broker_policy::RefusalReason;
 
-use crate::finding::{Finding, User};
+use crate::login_result::{LoginResult, User};
 
 /// One login's progress through the provider chain.
 #[derive(Debug, Default)]
@@ -19,15 +19,15 @@ impl Chain {
     /// same name.
     pub fn step(
         &mut self,
-        finding: Finding,
+        finding: LoginResult,
         continue_on_refusal: bool,
     ) -> ControlFlow<Option<User>> {
         match finding {
-            Finding::User(user) => return ControlFlow::Break(Some(user)),
-            Finding::NotMine => return ControlFlow::Continue(()),
-            Finding::Refused(reason) => self.refusal = self.refusal.or(Some(reason)),
+            LoginResult::User(user) => return ControlFlow::Break(Some(user)),
+            LoginResult::NotMine => return ControlFlow::Continue(()),
+            LoginResult::Refused(reason) => self.refusal = self.refusal.or(Some(reason)),
             // Takes precedence over other reasons, because it tells the client to retry.
-            Finding::Unavailable => self.refusal = Some(RefusalReason::SourceUnavailable),
+            LoginResult::Unavailable => self.refusal = Some(RefusalReason::SourceUnavailable),
         }
         if continue_on_refusal { ControlFlow::Continue(()) } else { ControlFlow::Break(None) }
     }

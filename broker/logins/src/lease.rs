@@ -2,11 +2,11 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
-use broker_config::Source;
+use broker_config::ProviderConfig;
 use broker_policy::RefusalReason;
-use broker_policy::outside::LoginEnd;
+use broker_policy::external_user::LoginEnd;
 
-use crate::finding::{Finding, Reply, User};
+use crate::login_result::{LoginResult, Reply, User};
 use crate::millis;
 
 /// Used in place of the cache TTL if the provider has no cache.
@@ -26,7 +26,7 @@ pub struct Lease {
 
 impl Lease {
     /// Starts a lease from the response to a request sent at `confirmed_at`.
-    pub fn new(source: &Source, user: User, confirmed_at: u64) -> Self {
+    pub fn new(source: &ProviderConfig, user: User, confirmed_at: u64) -> Self {
         let period = if source.cache.is_zero() { UNCACHED_MILLIS } else { millis(source.cache) };
         // Spread revalidation over 50 to 90% of the period, leaving time for the response.
         let spread = BuildHasherDefault::<DefaultHasher>::default().hash_one(&user.stored_name);
@@ -57,22 +57,22 @@ impl Lease {
     pub fn renew(&mut self, now: u64, reply: Reply) -> Result<(), LoginEnd> {
         let deadline = self.confirmed_at + self.patience;
         match reply.finding {
-            Finding::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
-            Finding::User(user)
+            LoginResult::User(user) if user.hash != self.user.hash => Err(LoginEnd::Revoked),
+            LoginResult::User(user)
                 if user.stored_name != self.user.stored_name || user.rights != self.user.rights =>
             {
                 Err(LoginEnd::Changed)
             }
-            Finding::User(user) => {
+            LoginResult::User(user) => {
                 self.user.expires_at = user.expires_at;
                 self.confirmed_at = reply.asked_at;
                 self.due_at = reply.asked_at + self.interval;
                 Ok(())
             }
-            Finding::Refused(RefusalReason::CredentialExpired) => Err(LoginEnd::Expired),
-            Finding::Refused(_) | Finding::NotMine => Err(LoginEnd::Revoked),
-            Finding::Unavailable if now >= deadline => Err(LoginEnd::Unconfirmed),
-            Finding::Unavailable => {
+            LoginResult::Refused(RefusalReason::CredentialExpired) => Err(LoginEnd::Expired),
+            LoginResult::Refused(_) | LoginResult::NotMine => Err(LoginEnd::Revoked),
+            LoginResult::Unavailable if now >= deadline => Err(LoginEnd::Unconfirmed),
+            LoginResult::Unavailable => {
                 self.due_at = deadline.min(now + self.interval);
                 Ok(())
             }

@@ -7,15 +7,15 @@
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
-use broker_config::Source;
+use broker_config::ProviderConfig;
 use broker_policy::RefusalReason;
 
-use crate::breaker::Breaker;
 use crate::cache::Cache;
-use crate::finding::{Finding, Reply, User};
-use crate::key::{Key, Query};
+use crate::cache_key::{Key, Query};
+use crate::circuit_breaker::Breaker;
+use crate::login_result::{LoginResult, Reply, User};
 use crate::millis;
-use crate::question::Question;
+use crate::request::ProviderRequest;
 
 /// Memory limit for waiting logins, about 100,000. Further logins fail as unavailable.
 pub(crate) const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -36,7 +36,7 @@ pub trait Waiter {
 
 /// Statistics for one provider.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Load {
+pub struct SchedulerStats {
     /// Requests sent to the provider.
     pub questions: u64,
     /// Failed requests.
@@ -53,7 +53,7 @@ pub struct Load {
     pub is_breaker_open: bool,
 }
 
-impl std::ops::Add for Load {
+impl std::ops::Add for SchedulerStats {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
@@ -71,7 +71,7 @@ impl std::ops::Add for Load {
 
 /// A queued or in-flight request.
 struct Request<W> {
-    question: Question,
+    question: ProviderRequest,
     user: Key,
     waiters: Vec<W>,
     bytes: usize,
@@ -89,12 +89,12 @@ pub struct Scheduler<W> {
     ready: VecDeque<Key>,
     waiting_bytes: usize,
     requests_max: u64,
-    load: Load,
+    load: SchedulerStats,
 }
 
 impl<W: Waiter> Scheduler<W> {
     /// Creates an idle scheduler with the provider's limits.
-    pub fn new(source: &Source) -> Self {
+    pub fn new(source: &ProviderConfig) -> Self {
         let cache = |lifetime| Cache::new(millis(lifetime), source.cache_entries_max as usize);
         Self {
             answers: cache(source.cache),
@@ -105,7 +105,7 @@ impl<W: Waiter> Scheduler<W> {
             ready: VecDeque::new(),
             waiting_bytes: 0,
             requests_max: source.requests_max.into(),
-            load: Load::default(),
+            load: SchedulerStats::default(),
         }
     }
 
@@ -119,7 +119,7 @@ impl<W: Waiter> Scheduler<W> {
 
     /// Queues a request. Call [`Self::next_question`] afterwards.
     pub fn enqueue(&mut self, now: u64, query: &Query, waiter: W) {
-        let Question { username, client_id, password, access } = &query.question;
+        let ProviderRequest { username, client_id, password, access } = &query.question;
         let bytes = WAITER_BYTES
             + username.len()
             + client_id.len()
@@ -129,7 +129,7 @@ impl<W: Waiter> Scheduler<W> {
         let behind = self.turns.get(&query.user).map_or(0, VecDeque::len);
         let is_blocked = behind >= QUESTIONS_PER_USER_MAX || !self.breaker.allows(now);
         if is_new && is_blocked || self.waiting_bytes + bytes > WAITING_BYTES_MAX {
-            return waiter.tell(Reply { finding: Finding::Unavailable, asked_at: now });
+            return waiter.tell(Reply { finding: LoginResult::Unavailable, asked_at: now });
         }
         let request = self.requests.entry(query.key).or_insert_with(|| {
             match self.turns.entry(query.user) {
@@ -152,13 +152,13 @@ impl<W: Waiter> Scheduler<W> {
     }
 
     /// Returns the next request to send. Complete each with [`Self::answered`].
-    pub fn next_question(&mut self, now: u64) -> Option<(Key, Question)> {
+    pub fn next_question(&mut self, now: u64) -> Option<(Key, ProviderRequest)> {
         loop {
             let key = *self.ready.front()?;
             let request = self.requests.get_mut(&key)?;
             if !self.breaker.allows(now) || request.waiters.iter().rev().all(W::is_gone) {
                 self.ready.pop_front();
-                self.finish(key, &Reply { finding: Finding::Unavailable, asked_at: now });
+                self.finish(key, &Reply { finding: LoginResult::Unavailable, asked_at: now });
                 continue;
             }
             if self.load.requests >= self.requests_max {
@@ -175,15 +175,15 @@ impl<W: Waiter> Scheduler<W> {
     /// Caches the reply and notifies its waiters. Call [`Self::next_question`] afterwards.
     pub fn answered(&mut self, now: u64, key: Key, reply: Reply) {
         self.load.requests -= 1;
-        self.breaker.answered(now, reply.finding == Finding::Unavailable);
+        self.breaker.answered(now, reply.finding == LoginResult::Unavailable);
         self.finish(key, &reply);
         match reply.finding {
-            Finding::Unavailable => self.load.failures += 1,
-            Finding::User(_) => {
+            LoginResult::Unavailable => self.load.failures += 1,
+            LoginResult::User(_) => {
                 self.refusals.remove(key);
                 self.answers.insert(now, key, reply);
             }
-            Finding::NotMine | Finding::Refused(_) => {
+            LoginResult::NotMine | LoginResult::Refused(_) => {
                 self.answers.remove(key);
                 self.refusals.insert(now, key, reply);
             }
@@ -202,7 +202,7 @@ impl<W: Waiter> Scheduler<W> {
 
     /// Records a password mismatch in the negative cache.
     pub fn note_wrong(&mut self, now: u64, attempt: Key) {
-        let finding = Finding::Refused(RefusalReason::WrongPassword);
+        let finding = LoginResult::Refused(RefusalReason::WrongPassword);
         self.refusals.insert(now, attempt, Reply { finding, asked_at: now });
     }
 
@@ -232,8 +232,8 @@ impl<W: Waiter> Scheduler<W> {
     }
 
     /// Returns the current statistics.
-    pub fn load(&self) -> Load {
-        Load {
+    pub fn load(&self) -> SchedulerStats {
+        SchedulerStats {
             cache_entries: (self.answers.len() + self.refusals.len()) as u64,
             waiting: self.requests.len() as u64 - self.load.requests,
             is_breaker_open: self.breaker.is_open(),

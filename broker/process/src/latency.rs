@@ -59,7 +59,7 @@ impl Latency {
 
 /// The durations of a thread's event-loop iterations.
 #[derive(Debug, Default)]
-pub struct Turns {
+pub struct LoopLatency {
     /// Wall-clock time.
     pub wall: Latency,
     /// Thread CPU time, which excludes scheduling and disk waits.

@@ -2,9 +2,9 @@
 
 pub mod atomic_file;
 pub mod blocking;
+pub mod critical;
 pub mod latency;
 pub mod sync;
 pub mod telemetry;
 pub mod text_file;
-pub mod vital;
-pub mod wakes;
+pub mod wake_batching;

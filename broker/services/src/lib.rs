@@ -1,6 +1,7 @@
 //! Services that both the workers and the admin API use: logins, audit, enrolment and HTTP serving.
 
 pub mod audit;
+pub mod cluster_stats;
 pub mod enrolment;
 pub mod http;
 pub mod login;
@@ -8,4 +9,3 @@ pub mod network;
 pub mod pacing;
 pub mod rate_limit;
 pub mod side_thread;
-pub mod totals;

@@ -9,12 +9,12 @@ const PORTION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Converts a rate to a whole number of clients per tick.
 #[derive(Debug, Default)]
-pub struct Portions {
+pub struct Pacer {
     /// The fractional remainder, in thousandths of a client.
     rest: u64,
 }
 
-impl Portions {
+impl Pacer {
     /// Ticks when a batch is due.
     pub fn interval() -> Interval {
         let mut interval = interval(PORTION_INTERVAL);
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn portions_of_a_second_add_up_to_the_pace() {
         for pace in [1, 7, 20, 200, 1_001, u32::MAX] {
-            let mut portions = Portions::default();
+            let mut portions = Pacer::default();
             let total: usize = (0..20).map(|_| portions.next(pace)).sum();
             assert_eq!(total, pace as usize);
         }

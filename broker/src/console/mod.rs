@@ -2,7 +2,7 @@
 //!
 //! Layer: beside the admin API. IO. `page` holds the files that `build.rs` embeds.
 
-mod front;
+mod frontend;
 mod page;
 
 use std::net::{SocketAddr, TcpListener};
@@ -14,7 +14,7 @@ use crate::run::StartError;
 use broker_admin::AdminContext;
 use broker_services::side_thread;
 
-pub(crate) use front::in_front_of;
+pub(crate) use frontend::in_front_of;
 pub(crate) use page::content_type;
 
 /// The bound port, before the thread runs.

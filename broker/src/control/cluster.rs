@@ -6,13 +6,13 @@ use std::time::Duration;
 use broker_control::{
     Batch, Context, Failure, OPERATOR_PREFIX, Outcome, Sender, State, first_import,
 };
-use broker_policy::document::import;
+use broker_policy::dynsec_json::import;
 use broker_policy::{Edit, Policy, Record};
 use broker_records::{Actor, Owner, Via};
 
 use super::{Store, unconfirmed};
 use broker_cluster::records::Records;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 use broker_process::text_file::read_text;
 
 /// Poll interval while waiting for the cluster to be ready for the import.
@@ -91,14 +91,14 @@ pub(crate) async fn import_once(records: &Records, path: &Path) {
 }
 
 async fn import_file(records: &Records, path: &Path) -> Result<(), String> {
-    let document = import(&read_text(path)?).map_err(|error| Chain(&error).to_string())?;
+    let document = import(&read_text(path)?).map_err(|error| ErrorChain(&error).to_string())?;
     // The import happens once, so a mistake in the file could not be corrected afterwards.
     if let Some(first) = document.skipped.first().or(document.mistaken.first()) {
         return Err(format!("{}: {}; correct the file", first.entry, first.reason));
     }
     let actor = Actor::new(Via::File, path.to_string_lossy());
     let edited = records.edit(&actor, |policy| first_import(policy, &document.records)).await;
-    for key in edited.map_err(|error| Chain(&error).to_string())?.value {
+    for key in edited.map_err(|error| ErrorChain(&error).to_string())?.value {
         let record = key.as_str();
         tracing::warn!(
             record,

@@ -9,11 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_control::{FIRST_USERS, State, first_records, hash_password};
 use broker_policy::Policy;
-use broker_policy::document::{DocumentForm, export_at, import};
+use broker_policy::dynsec_json::{DocumentForm, export_at, import};
 
 use super::random;
 use broker_process::atomic_file::sync_parent;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 use broker_process::text_file::read_text;
 
 /// Holds the password of `admin` in a new document.
@@ -42,7 +42,7 @@ fn stamp(path: &Path) -> Option<Stamp> {
 impl Document {
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let stamp = stamp(path);
-        let mut read = import(&read_text(path)?).map_err(|error| Chain(&error).to_string())?;
+        let mut read = import(&read_text(path)?).map_err(|error| ErrorChain(&error).to_string())?;
         read.records.push(State { change_index: read.change_index, ..State::default() }.record());
         let policy = Policy::from_records(read.records).map_err(|error| error.to_string())?;
         let has_skipped = !read.skipped.is_empty();

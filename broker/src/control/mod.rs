@@ -8,8 +8,8 @@ mod document;
 mod users;
 
 use broker_control::{
-    About, BROKER_TOPIC, Batch, DYNAMIC_SECURITY_TOPIC, Failure, NO_ENDPOINT, Outcome, Responses,
-    Sender, response_topic,
+    BROKER_TOPIC, Batch, BrokerEndpoint, DYNAMIC_SECURITY_TOPIC, Failure, NO_ENDPOINT, Outcome,
+    Responses, Sender, response_topic,
 };
 use broker_policy::realm::{self, name_of};
 use broker_records::{Actor, Via};
@@ -17,8 +17,8 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::sync::mpsc;
 
 use broker_cluster::records::RecordsError;
-use broker_cluster::threads::{ControlOrder, ControlRequest, ToWorker};
-use broker_process::telemetry::Chain;
+use broker_cluster::threads::{ControlAction, ControlRequest, ToWorker};
+use broker_process::telemetry::ErrorChain;
 use broker_services::audit::{Attempt, Refused, refused};
 
 pub(crate) use cluster::import_once;
@@ -42,7 +42,7 @@ pub(crate) struct Service<S> {
     /// `None`: dynamic security is off.
     pub(crate) store: Option<S>,
     /// `None`: `$CONTROL/broker/v1` is off.
-    pub(crate) about: Option<About>,
+    pub(crate) about: Option<BrokerEndpoint>,
     pub(crate) users: Users,
     pub(crate) kicks: bool,
 }
@@ -64,7 +64,7 @@ impl<S: Store> Service<S> {
                 None => (NO_ENDPOINT.to_vec(), Some(message.connection)),
             };
             let topic = response_topic(&message.topic);
-            order(&request, ControlOrder::Answer { topic, payload, only }).await;
+            order(&request, ControlAction::Answer { topic, payload, only }).await;
         }
     }
 
@@ -83,7 +83,7 @@ impl<S: Store> Service<S> {
         // The commit of a new password disconnects its user. Other kicks come after the commit.
         let is_spared = batch.sets_password_of(name);
         if is_spared {
-            order(request, ControlOrder::Spare(message.connection)).await;
+            order(request, ControlAction::Spare(message.connection)).await;
         }
         let outcome = match store.run(&batch, Sender { username, client_id }, &actor).await {
             Ok(outcome) => outcome?,
@@ -91,7 +91,7 @@ impl<S: Store> Service<S> {
         };
         if self.kicks {
             if !is_spared && outcome.kicks.contains(name) {
-                order(request, ControlOrder::Spare(message.connection)).await;
+                order(request, ControlAction::Spare(message.connection)).await;
             }
             self.users.kick(user.realm, outcome.kicks.iter().map(String::as_str)).await;
         }
@@ -116,14 +116,14 @@ impl<S: Store> Service<S> {
     }
 }
 
-async fn order(request: &ControlRequest, order: ControlOrder) {
+async fn order(request: &ControlRequest, order: ControlAction) {
     // A stopped worker has no client to notify.
     let _ = request.worker.inbox.send(ToWorker::Control(order)).await;
 }
 
 /// The failure for commands whose commit was not confirmed.
 pub(crate) fn unconfirmed(error: RecordsError) -> Failure {
-    let reason = Chain(&error);
+    let reason = ErrorChain(&error);
     Failure::Store(match error {
         RecordsError::Propose(_) | RecordsError::Contended => {
             format!("Not confirmed ({reason}): check the result before you send it again")

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use broker_cluster::threads::{ControlOrder, ToWorker, UserAddresses, WorkerHandle};
+use broker_cluster::threads::{ControlAction, ToWorker, UserAddresses, WorkerHandle};
 use broker_cluster::{FrameKind, LinkEvent, Links, PeerHandler, Replier};
 
 /// Slower brokers are skipped. The new ACLs still apply to their clients.
@@ -105,8 +105,8 @@ impl Workers {
         let answers = self.0.iter().map(|worker| async move {
             let (reply, answer) = oneshot::channel();
             let order = match verb {
-                Verb::Kick => ControlOrder::Kick(Arc::clone(users), reply),
-                Verb::Locate => ControlOrder::Locate(Arc::clone(users), reply),
+                Verb::Kick => ControlAction::Kick(Arc::clone(users), reply),
+                Verb::Locate => ControlAction::Locate(Arc::clone(users), reply),
             };
             // A worker that has stopped drops the order, and has no connections.
             let _ = worker.inbox.send(ToWorker::Control(order)).await;

@@ -24,7 +24,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::sys::SysTree;
 use crate::worker::{Credentials, HttpLogins, WorkerShared, basic_credentials};
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::threads::{ClientSocket, ListenerId};
 use broker_process::sync::lock;
 use broker_services::audit::{Attempt, Refused, refused};
@@ -64,7 +64,7 @@ struct Origin {
 impl HttpApi {
     pub(crate) fn new(
         shared: &WorkerShared,
-        meta: &MetaGroup,
+        meta: &RaftGroup,
         sys: Option<Arc<SysTree>>,
         version: &'static str,
     ) -> Arc<Self> {

@@ -9,12 +9,12 @@ use super::acceptor::{Accepted, Acceptor};
 use broker_config::Bind;
 use broker_core::token_bucket::TokenBucket;
 
-use crate::shutdown::is_reload_due;
+use crate::signals::is_reload_due;
 use broker_cluster::threads::{
     AcceptedSocket, Admission, ConnectionSlot, Gate, ListenerCounters, ListenerId, ToWorker,
     WorkerHandle,
 };
-use broker_process::vital;
+use broker_process::critical;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
@@ -35,7 +35,7 @@ pub async fn run(
     gate: Gate,
 ) {
     let name = format!("listener {:?}", listener.listener.name);
-    vital::task(&name, serve(listener, workers, admission, gate)).await;
+    critical::task(&name, serve(listener, workers, admission, gate)).await;
 }
 
 async fn serve(

@@ -1,7 +1,7 @@
 //! In-memory clients, for benchmarks that would exceed the open file limit.
 //!
 //! Only a binary that calls [`run_with_clients`](crate::run::run_with_clients) gets an
-//! [`Entrance`].
+//! [`MemoryListener`].
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use broker_cluster::threads::{
 };
 
 /// Starts the task that connects clients in memory. The broker stops if that task ends.
-pub type Clients = Box<dyn FnOnce(Entrance) -> BoxFuture<'static, ()>>;
+pub type Clients = Box<dyn FnOnce(MemoryListener) -> BoxFuture<'static, ()>>;
 
 /// Connects in-memory clients to a listener, subject to its connection limit but not its rate.
-pub struct Entrance {
+pub struct MemoryListener {
     id: ListenerId,
     connections_max: u32,
     counters: Arc<ListenerCounters>,
@@ -27,7 +27,7 @@ pub struct Entrance {
     gate: Gate,
 }
 
-impl Entrance {
+impl MemoryListener {
     pub(crate) fn new(
         listener: &BoundListener,
         workers: Arc<[WorkerHandle]>,

@@ -10,4 +10,4 @@ mod in_memory;
 
 pub use accept::run;
 pub use bound::{BindError, BoundListener};
-pub use in_memory::{Clients, Entrance};
+pub use in_memory::{Clients, MemoryListener};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_config::Config;
 use futures::FutureExt as _;
 
-use super::{Broker, Facts, StartError, Watch};
+use super::{Broker, BrokerInfo, ResourceMonitor, StartError};
 use crate::console::{ConsolePort, in_front_of};
 use broker_admin::{self as admin, AdminParts};
 use broker_cluster::threads::{Gate, ListenerCounters};
@@ -61,10 +61,10 @@ pub(super) async fn start(
 pub(super) fn parts(
     broker: &Broker,
     config: &Arc<Config>,
-    facts: Facts,
+    facts: BrokerInfo,
     listeners: Vec<(String, Arc<ListenerCounters>)>,
     gate: Gate,
-    watch: &Watch,
+    watch: &ResourceMonitor,
 ) -> AdminParts {
     AdminParts {
         config: Arc::clone(config),

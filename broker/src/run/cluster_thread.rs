@@ -10,16 +10,16 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::StartError;
 use super::config::{command_bytes_max, discovery, durable_sessions, feature_level_max, retained};
-use super::turns::measured_runtime;
+use super::loop_latency::measured_runtime;
 use broker_cluster::hub::{Hub, HubParts};
-use broker_cluster::meta::{MetaConfig, MetaGroup, MetaTiming};
 use broker_cluster::node_identity::Identity;
+use broker_cluster::raft::{RaftConfig, RaftGroup, RaftTiming};
 use broker_cluster::storage::DataDirectory;
 use broker_cluster::threads::{Clock, GateHandle, ToHub, WorkerHandle};
-use broker_cluster::{LinkTiming, Links, LinksConfig, Speaks};
-use broker_process::latency::Turns;
-use broker_process::vital;
-use broker_services::totals::Totals;
+use broker_cluster::{LinkTiming, Links, LinksConfig, SupportedVersions};
+use broker_process::critical;
+use broker_process::latency::LoopLatency;
+use broker_services::cluster_stats::Totals;
 use broker_tls::TlsStore;
 
 /// The thread's dependencies.
@@ -38,11 +38,11 @@ pub(super) struct ClusterParts {
 
 /// Handles to the cluster thread.
 pub(super) struct Cluster {
-    pub(super) meta: MetaGroup,
+    pub(super) meta: RaftGroup,
     pub(super) links: Links,
     pub(super) hub: Hub,
     pub(super) totals: Totals,
-    pub(super) turns: Arc<Turns>,
+    pub(super) turns: Arc<LoopLatency>,
     /// The peer listen address; `None` when stand-alone.
     pub(super) peer_address: Option<SocketAddr>,
     stop: oneshot::Sender<()>,
@@ -53,11 +53,13 @@ pub(super) struct Cluster {
 pub(super) async fn start(parts: ClusterParts) -> Result<Cluster, StartError> {
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
-    let turns = Arc::<Turns>::default();
+    let turns = Arc::<LoopLatency>::default();
     let counted = Arc::clone(&turns);
     let thread = std::thread::Builder::new()
         .name("cluster".to_owned())
-        .spawn(move || vital::thread("the cluster thread", || run(parts, counted, ready, stopped)))
+        .spawn(move || {
+            critical::thread("the cluster thread", || run(parts, counted, ready, stopped))
+        })
         .map_err(|source| StartError::Thread { name: "cluster", source })?;
     let started = started.await.unwrap_or(Err(StartError::Ended { name: "cluster" }));
     let Started { meta, links, hub, totals, peer_address } = started?;
@@ -74,7 +76,7 @@ impl Cluster {
 }
 
 struct Started {
-    meta: MetaGroup,
+    meta: RaftGroup,
     links: Links,
     hub: Hub,
     totals: Totals,
@@ -83,7 +85,7 @@ struct Started {
 
 fn run(
     parts: ClusterParts,
-    turns: Arc<Turns>,
+    turns: Arc<LoopLatency>,
     ready: oneshot::Sender<Result<Started, StartError>>,
     stopped: oneshot::Receiver<()>,
 ) {
@@ -94,7 +96,7 @@ fn run(
             return;
         }
     };
-    runtime.spawn(broker_process::wakes::gather());
+    runtime.spawn(broker_process::wake_batching::gather());
     runtime.block_on(async {
         let directory = parts.directory;
         let started = open(
@@ -152,14 +154,14 @@ async fn open(
         discovery: discovery(&config, &identity.name),
         name: identity.name,
         cluster_id: identity.cluster_id.clone(),
-        speaks: Speaks { program: version.to_owned(), ..Speaks::default() },
+        speaks: SupportedVersions { program: version.to_owned(), ..SupportedVersions::default() },
         timing: LinkTiming::default(),
     };
     let links = match tls.peer() {
         Some(tls) => Links::new(links_config, tls),
         None => Links::alone(links_config),
     };
-    let meta_config = MetaConfig {
+    let meta_config = RaftConfig {
         cluster_id: identity.cluster_id,
         retained_limits: retained(&config),
         session_limits: durable_sessions(&config),
@@ -169,7 +171,7 @@ async fn open(
         // Not when stand-alone (no other replica) or when serving during a partition.
         is_view_followed: config.cluster.is_some()
             && config.partition_policy == PartitionPolicy::Fence,
-        timing: MetaTiming::default(),
+        timing: RaftTiming::default(),
     };
     let is_alone = config.cluster.is_none();
     let meta = start_meta(meta_config, &links, directory, hub.clock, is_alone).await?;
@@ -195,23 +197,23 @@ async fn open(
 /// other broker can serve its clients. A cluster member recovers from its peers, but only after
 /// external intervention.
 async fn start_meta(
-    config: MetaConfig,
+    config: RaftConfig,
     links: &Links,
     directory: &DataDirectory,
     clock: Clock,
     is_alone: bool,
-) -> Result<MetaGroup, StartError> {
-    let started = match MetaGroup::start(config.clone(), links.clone(), directory, clock).await {
+) -> Result<RaftGroup, StartError> {
+    let started = match RaftGroup::start(config.clone(), links.clone(), directory, clock).await {
         Err(error) if is_alone && error.is_damage() => {
             let aside =
                 directory.set_aside().map_err(|source| StartError::DataDirectory { source })?;
-            let error = broker_process::telemetry::Chain(&error).to_string();
+            let error = broker_process::telemetry::ErrorChain(&error).to_string();
             tracing::error!(
                 error,
                 set_aside = %aside.display(),
                 "stored state is damaged and was set aside: sessions and retained messages are lost"
             );
-            MetaGroup::start(config, links.clone(), directory, clock).await
+            RaftGroup::start(config, links.clone(), directory, clock).await
         }
         started => started,
     };

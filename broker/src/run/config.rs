@@ -12,14 +12,14 @@ use broker_core::engine::{
 use broker_core::state::{DelayLimits, SessionLimits};
 use broker_core::topic::{Rewrite, RewriteAction};
 use broker_core::types::QoS;
-use broker_mosquitto::{Fault, Faults};
+use broker_mosquitto::{ConfError, ConfErrors};
 use broker_policy::{Digest, Quotas};
 
-use super::mosquitto::{TransientFolder, translate_mosquitto};
-use super::rights;
+use super::mosquitto::{TempDataDir, translate_mosquitto};
+use super::privileges;
 use crate::args::MosquittoArgs;
 use broker_cluster::Discovery;
-use broker_cluster::meta::COMMAND_BYTES_MAX;
+use broker_cluster::raft::COMMAND_BYTES_MAX;
 use broker_cluster::threads::WORKERS_MAX;
 
 /// A configuration and the digest of its text.
@@ -32,7 +32,7 @@ pub struct LoadedConfig {
     /// Warnings to report.
     pub warnings: Vec<String>,
     /// The data directory, if it is temporary.
-    pub(super) transient: Option<TransientFolder>,
+    pub(super) transient: Option<TempDataDir>,
     /// The directory in which an earlier version stored this broker's data.
     pub(super) earlier_data_dir: Option<PathBuf>,
     /// The `mosquitto.db` to import into an empty data directory.
@@ -78,7 +78,7 @@ pub enum LoadError {
     },
     /// A `mosquitto.conf` can't be used.
     #[error(transparent)]
-    Mosquitto(#[from] Faults),
+    Mosquitto(#[from] ConfErrors),
     /// The temporary data directory cannot be created.
     #[error("cannot create the temporary data directory {}", path.display())]
     TransientFolder {
@@ -97,8 +97,8 @@ impl LoadError {
     #[must_use]
     pub fn in_mosquittos_words(&self) -> Vec<String> {
         match self {
-            Self::Mosquitto(Faults(faults)) => {
-                faults.iter().filter_map(Fault::in_mosquittos_words).collect()
+            Self::Mosquitto(ConfErrors(faults)) => {
+                faults.iter().filter_map(ConfError::in_mosquittos_words).collect()
             }
             _ => Vec::new(),
         }
@@ -118,7 +118,7 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
     broker_kinds::extensions::files::read(&mut config.integrations.extensions)
         .map_err(|error| LoadError::Rule { path: path.to_owned(), error })?;
-    super::pipelines::check(&config, path)?;
+    super::integrations::check(&config, path)?;
     Ok(LoadedConfig {
         config,
         digest: Digest::of(text.as_bytes()).to_string(),
@@ -134,9 +134,9 @@ pub fn load(path: &Path) -> Result<LoadedConfig, LoadError> {
 /// # Errors
 /// [`LoadError`] with every invalid setting and significant unsupported setting.
 pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
-    let place = TransientFolder::place()?;
+    let place = TempDataDir::place()?;
     let mut translation = translate_mosquitto(args, &place)?;
-    let stays_root = rights::choose_user(&mut translation, args.file());
+    let stays_root = privileges::choose_user(&mut translation, args.file());
     let text = translation.config.render();
     let path = args.file().to_owned();
     let config = Config::parse_with(&text, |name| std::env::var(name).ok())
@@ -145,7 +145,7 @@ pub fn load_mosquitto(args: &MosquittoArgs) -> Result<LoadedConfig, LoadError> {
     let earlier_data_dir =
         translation.earlier_data_dir.filter(|_| config.data_dir == translation.config.data_dir);
     let is_transient = config.data_dir == place;
-    let transient = is_transient.then(|| TransientFolder::create(place)).transpose()?;
+    let transient = is_transient.then(|| TempDataDir::create(place)).transpose()?;
     let mut warnings: Vec<String> = translation.warnings.iter().map(ToString::to_string).collect();
     warnings.extend(stays_root);
     Ok(LoadedConfig {

@@ -1,7 +1,7 @@
 //! Starts the `$CONTROL` thread, if configured.
 
 use broker_config::{Bind, Config, Control, Listener};
-use broker_control::{About, ListenerFacts};
+use broker_control::{BrokerEndpoint, ListenerInfo};
 use tokio::sync::mpsc;
 
 use super::{Broker, StartError};
@@ -9,7 +9,7 @@ use crate::control::{Service, Users, import_once};
 use crate::worker::WorkerShared;
 use broker_cluster::records::Records;
 use broker_cluster::threads::{ControlQueue, ControlRequest};
-use broker_process::vital;
+use broker_process::critical;
 
 type Requests = mpsc::Receiver<ControlRequest>;
 
@@ -30,7 +30,7 @@ pub(super) fn start(
     let (Some(control), Some(requests)) = (config.control.clone(), requests) else { return Ok(()) };
     let Control { dynamic_security, kick: kicks, initial_document, .. } = control;
     let listeners: Vec<_> = config.listeners.iter().map(facts).collect();
-    let about = control.broker.then(|| About::new(&listeners, dynamic_security));
+    let about = control.broker.then(|| BrokerEndpoint::new(&listeners, dynamic_security));
     let users = Users::new(broker.workers.handles(), broker.cluster.links.clone());
     let (files, records) = (broker.policy.clone(), Records::new(broker.cluster.meta.clone()));
     let serve = async move || {
@@ -49,16 +49,16 @@ pub(super) fn start(
     let failed = |source| StartError::Thread { name: "control", source };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(failed)?;
-    let work = move || vital::thread("the control thread", || runtime.block_on(serve()));
+    let work = move || critical::thread("the control thread", || runtime.block_on(serve()));
     std::thread::Builder::new().name("control".to_owned()).spawn(work).map(drop).map_err(failed)
 }
 
-fn facts(listener: &Listener) -> ListenerFacts {
+fn facts(listener: &Listener) -> ListenerInfo {
     let (port, address, socket_path) = match &listener.bind {
         Bind::Tcp(address) => (address.port(), Some(address.ip()), None),
         Bind::Unix(path) => (0, None, Some(path.display().to_string())),
     };
-    ListenerFacts {
+    ListenerInfo {
         port,
         protocol: match listener.protocol {
             protocol if protocol.is_http() => "httpapi",

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use super::{AloneError, LoadError, RightsError};
+use super::{LoadError, PrivilegeError, StandaloneError};
 use crate::listener::BindError;
-use broker_cluster::meta::MetaError;
 use broker_cluster::node_identity::IdentityError;
+use broker_cluster::raft::RaftStartError;
 use broker_cluster::storage::DataDirectoryError;
 use broker_services::login::LoginError;
 use broker_tls::TlsError;
@@ -31,7 +31,7 @@ pub enum StartError {
     #[error("cannot start in stand-alone mode")]
     Alone {
         /// The cause.
-        source: AloneError,
+        source: StandaloneError,
     },
     /// The paths of the peer files need an ordinal.
     #[error(
@@ -101,7 +101,7 @@ pub enum StartError {
         /// The data directory.
         path: PathBuf,
         /// The cause.
-        source: MetaError,
+        source: RaftStartError,
     },
     /// A thread or its runtime cannot be created.
     #[error("cannot start the thread {name:?}")]
@@ -122,7 +122,7 @@ pub enum StartError {
     Rights {
         /// The cause.
         #[from]
-        source: RightsError,
+        source: PrivilegeError,
     },
     /// The daemon failed before it started listening.
     #[error("cannot start the daemon")]

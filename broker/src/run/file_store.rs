@@ -15,24 +15,24 @@ use broker_records::{Actor, Owner};
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 
-use super::AloneError;
+use super::StandaloneError;
 use super::policy_files::PolicyFiles;
 use crate::control::{Document, Store, unconfirmed};
-use broker_admin::{FileTerms, Refusal, RightsFiles};
-use broker_cluster::meta::MetaGroup;
+use broker_admin::{ApiError, EditConstraints, PolicyFileStore};
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::records::{Edited, Records, RecordsError};
 use broker_kinds::integrations::Integrations;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 
 /// A clone shares the files.
 #[derive(Clone)]
 pub(super) struct FileStore {
     records: Records,
     integrations: Integrations,
-    state: Arc<Mutex<InForce>>,
+    state: Arc<Mutex<ActiveFiles>>,
 }
 
-struct InForce {
+struct ActiveFiles {
     files: PolicyFiles,
     /// The documents that commands have used. The enforced records agree with each one.
     documents: BTreeMap<PathBuf, Document>,
@@ -43,8 +43,9 @@ struct InForce {
 }
 
 impl FileStore {
-    pub(super) fn new(files: PolicyFiles, meta: &MetaGroup, integrations: Integrations) -> Self {
-        let state = InForce { files, documents: BTreeMap::new(), viewed: None, is_started: false };
+    pub(super) fn new(files: PolicyFiles, meta: &RaftGroup, integrations: Integrations) -> Self {
+        let state =
+            ActiveFiles { files, documents: BTreeMap::new(), viewed: None, is_started: false };
         let state = Arc::new(Mutex::new(state));
         Self { records: Records::new(meta.clone()), integrations, state }
     }
@@ -54,15 +55,15 @@ impl FileStore {
         &self,
         records: &RecordSet,
         queues: BTreeMap<String, Vec<Message>>,
-    ) -> Result<(), AloneError> {
+    ) -> Result<(), StandaloneError> {
         let mut state = self.state.lock().await;
         state.is_started = true;
         let files = &state.files;
         let inherited = self.integrations.inherit(&files.integrations.bridges, queues).await;
-        inherited.map_err(|source| AloneError::Queues { source })?;
+        inherited.map_err(|source| StandaloneError::Queues { source })?;
         self.enforce(files, &files.actor(), records).await?;
         let problem = self.integrations.stream_status().into_iter().find_map(|it| it.problem);
-        problem.map_or(Ok(()), |reason| Err(AloneError::Streams { reason }))
+        problem.map_or(Ok(()), |reason| Err(StandaloneError::Streams { reason }))
     }
 
     /// Reloads the files, or loads `other` instead, and returns whether they were applied. Errors
@@ -90,7 +91,7 @@ impl FileStore {
             }
         };
         if let Err(error) = self.enforce(files, &files.actor(), &records).await {
-            let error = Chain(&error).to_string();
+            let error = ErrorChain(&error).to_string();
             tracing::error!(error, "cannot apply policy files; keeping the old policy");
             return false;
         }
@@ -103,12 +104,12 @@ impl FileStore {
         files: &PolicyFiles,
         actor: &Actor,
         wanted: &RecordSet,
-    ) -> Result<(), AloneError> {
+    ) -> Result<(), StandaloneError> {
         let mut replaced = self.records.replace(actor, wanted).await;
         if let Err(RecordsError::Owned(_)) = replaced {
             replaced = self.displace(actor, wanted).await;
         }
-        let reason = |error| AloneError::Refused { reason: Chain(&error).to_string() };
+        let reason = |error| StandaloneError::Refused { reason: ErrorChain(&error).to_string() };
         let serial = replaced.map_err(reason)?.serial;
         self.integrations.follow_file(files.integrations.clone()).await;
         self.enforced(serial).await
@@ -132,13 +133,18 @@ impl FileStore {
         self.records.replace(actor, wanted).await
     }
 
-    async fn enforced(&self, serial: u64) -> Result<(), AloneError> {
-        self.records.enforced(serial).await.is_empty().then_some(()).ok_or(AloneError::NotEnforced)
+    async fn enforced(&self, serial: u64) -> Result<(), StandaloneError> {
+        self.records
+            .enforced(serial)
+            .await
+            .is_empty()
+            .then_some(())
+            .ok_or(StandaloneError::NotEnforced)
     }
 
     /// Takes a document out of the state, first applying any manual edit so that no command
     /// overwrites it.
-    async fn take(&self, state: &mut InForce, path: &Path) -> Result<Document, Failure> {
+    async fn take(&self, state: &mut ActiveFiles, path: &Path) -> Result<Document, Failure> {
         if let Some(document) = state.documents.remove(path).filter(Document::is_current) {
             return Ok(document);
         }
@@ -221,13 +227,13 @@ impl Store for FileStore {
     }
 }
 
-impl RightsFiles for FileStore {
+impl PolicyFileStore for FileStore {
     /// Applies nothing, not even a manual edit that it reads.
-    fn terms(&self) -> FileTerms {
+    fn terms(&self) -> EditConstraints {
         let mut state = self.state.blocking_lock();
-        let InForce { files, documents, viewed, .. } = &mut *state;
+        let ActiveFiles { files, documents, viewed, .. } = &mut *state;
         let (reserved, cannot_create) = (files.reserved_prefixes(), files.cannot_create());
-        let mut terms = FileTerms { document: None, reserved, cannot_create };
+        let mut terms = EditConstraints { document: None, reserved, cannot_create };
         let Some(path) = files.console_document() else { return terms };
         let used = documents.get(path).filter(|document| document.is_current());
         viewed.take_if(|document| used.is_some() || !document.is_current());
@@ -247,9 +253,9 @@ impl RightsFiles for FileStore {
     fn edit(
         &self,
         actor: &Actor,
-        plan: &dyn Fn(&Policy) -> Result<Edit, Refusal>,
-    ) -> Result<(), Refusal> {
-        let failed = |failure: Failure| Refusal::new(Reason::Unavailable, failure.to_string());
+        plan: &dyn Fn(&Policy) -> Result<Edit, ApiError>,
+    ) -> Result<(), ApiError> {
+        let failed = |failure: Failure| ApiError::new(Reason::Unavailable, failure.to_string());
         Handle::current().block_on(async {
             let mut state = self.state.lock().await;
             let path = state.files.console_document().filter(|_| state.is_started).cloned();

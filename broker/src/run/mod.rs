@@ -7,33 +7,33 @@
 //! it bootstraps a single-node cluster and applies its policy files before starting the listeners.
 
 mod admin;
-mod alone;
 mod cluster_thread;
 mod config;
 mod console_link;
 mod control;
 mod daemon;
-mod earlier_data;
 mod error;
 mod file_store;
+mod integrations;
+mod legacy_data;
 mod limits;
+mod loop_latency;
 mod memory;
-mod mend;
 mod mosquitto;
 mod mosquitto_db;
 mod pid_file;
-mod pipelines;
 mod policy_files;
 mod prepare;
+mod privileges;
 mod reload;
-mod requests;
-mod rights;
+mod repair;
 mod schema_files;
-mod scram_line;
+mod scram_password;
+mod standalone;
 mod stop;
 mod sys;
 mod systemd;
-mod turns;
+mod user_signals;
 mod workers;
 
 use std::sync::Arc;
@@ -46,8 +46,8 @@ use tokio::task::JoinSet;
 
 use crate::args::RunArgs;
 use crate::http_api::HttpApi;
-use crate::listener::{self, BoundListener, Clients, Entrance};
-use crate::shutdown::{Request, Signals};
+use crate::listener::{self, BoundListener, Clients, MemoryListener};
+use crate::signals::{Request, Signals};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::records::Records;
 use broker_cluster::storage::count_set_aside;
@@ -55,7 +55,7 @@ use broker_cluster::threads::{
     Admission, Clock, Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, MemoryCounters, WorkerHandle,
 };
 use broker_kinds::Kinds;
-use broker_process::telemetry::{self, Chain};
+use broker_process::telemetry::{self, ErrorChain};
 use broker_services::enrolment::Endpoint;
 use broker_tls::TlsStore;
 
@@ -65,18 +65,18 @@ use file_store::FileStore;
 use pid_file::PidFile;
 use policy_files::PolicyFiles;
 use prepare::{Prepared, prepare};
+use privileges::Privileges;
 use reload::Reload;
-use rights::Rights;
 use systemd::Systemd;
 use workers::Workers;
 
-pub use alone::AloneError;
 pub use config::{LoadError, LoadedConfig, load, load_mosquitto};
 pub use console_link::{LinkError, console_link};
 pub use error::{RunError, StartError};
 pub use mosquitto::{Imported, import_mosquitto};
-pub use rights::RightsError;
-pub use scram_line::{ScramLineError, scram_line};
+pub use privileges::PrivilegeError;
+pub use scram_password::{ScramLineError, scram_line};
+pub use standalone::StandaloneError;
 pub use stop::STOP_TIMEOUT;
 
 /// Runs a broker until a signal stops it. `version` is the version that it reports.
@@ -103,7 +103,7 @@ pub fn run_with_clients(
     let daemon = Daemon::of(args.mosquitto.daemon);
     let mut loaded = load_for(args).map_err(|source| StartError::Config { source })?;
     let transient = loaded.transient.take();
-    let rights = Rights::of(loaded.config.user.as_deref()).map_err(StartError::from)?;
+    let rights = Privileges::of(loaded.config.user.as_deref()).map_err(StartError::from)?;
     if let Some(folder) = &transient {
         rights.give(folder.path()).map_err(StartError::from)?;
     }
@@ -115,7 +115,7 @@ pub fn run_with_clients(
     let result = run_loaded(loaded, args, version, &rights, daemon, clients);
     if let (Err(error @ RunError::Start(_)), false) = (&result, is_printed) {
         // The log destination may differ from standard error.
-        tracing::error!(error = %Chain(error), "the broker cannot start");
+        tracing::error!(error = %ErrorChain(error), "the broker cannot start");
     }
     drop(transient);
     result
@@ -147,7 +147,7 @@ fn run_loaded(
     loaded: LoadedConfig,
     args: &RunArgs,
     version: &'static str,
-    rights: &Rights,
+    rights: &Privileges,
     daemon: Daemon,
     clients: Option<Clients>,
 ) -> Result<(), RunError> {
@@ -201,7 +201,7 @@ async fn serve(
     mut prepared: Prepared,
     mut signals: Signals,
     reload: &Reload<'_>,
-    rights: &Rights,
+    rights: &Privileges,
     daemon: Daemon,
     systemd: Systemd,
 ) -> Result<(), RunError> {
@@ -234,8 +234,8 @@ async fn serve(
                     reload.all(&broker).await;
                     systemd.ready();
                 }
-                Request::Save => requests::save(&broker),
-                Request::Tell => requests::tell(&broker),
+                Request::Save => user_signals::save(&broker),
+                Request::Tell => user_signals::tell(&broker),
             },
             reason = broker.cluster.meta.failure() => break Err(RunError::Consensus { reason }),
             reason = broker.cluster.meta.messages().failure() => {
@@ -246,7 +246,7 @@ async fn serve(
         }
     };
     if let Err(error) = &result {
-        tracing::error!(error = %Chain(error), "the broker cannot continue");
+        tracing::error!(error = %ErrorChain(error), "the broker cannot continue");
     }
     systemd.stopping();
     stop::stop(broker).await;
@@ -292,7 +292,7 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let workers = Workers::start(shared, handles, inboxes)?;
     let mut tasks = JoinSet::new();
     let kinds =
-        pipelines::start(&mut tasks, &config, (&cluster, &workers), clock, &gate, watch.budget);
+        integrations::start(&mut tasks, &config, (&cluster, &workers), clock, &gate, watch.budget);
     let (policy, records) = policy.unzip();
     let policy =
         policy.map(|files| FileStore::new(files, &cluster.meta, kinds.integrations.clone()));
@@ -305,7 +305,9 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     let admin = admin::start(&mut broker, &config, parts, prepared.console).await?;
     if let (Some(files), Some(records)) = (&broker.policy, records) {
         let database = prepared.database.as_ref();
-        if let Err(source) = alone::start(&broker.cluster.meta, files, &records, database).await {
+        if let Err(source) =
+            standalone::start(&broker.cluster.meta, files, &records, database).await
+        {
             stop::stop(broker).await;
             return Err(StartError::Alone { source });
         }
@@ -319,7 +321,9 @@ async fn start(prepared: Prepared) -> Result<(Broker, mpsc::Receiver<()>), Start
     watch.start(&mut broker);
     if config.cluster.is_some() {
         let Cluster { totals, links, .. } = &broker.cluster;
-        broker.tasks.spawn(broker_services::totals::run(totals.clone(), links.clone()).boxed());
+        broker
+            .tasks
+            .spawn(broker_services::cluster_stats::run(totals.clone(), links.clone()).boxed());
     }
     sys::start(&mut broker, &config, sys_tree, version, started, accepted);
     let is_alone = config.cluster.is_none();
@@ -341,13 +345,13 @@ fn tell_started(broker: &Broker, admin: admin::Addresses, started: Instant) {
 }
 
 /// The details that this broker reports about itself.
-struct Facts {
+struct BrokerInfo {
     version: &'static str,
     identity: Identity,
     config_digest: String,
 }
 
-impl Facts {
+impl BrokerInfo {
     fn announce(&self, name: &str, config: &Config) {
         tracing::info!(
             version = self.version,
@@ -369,10 +373,12 @@ fn accept_clients(
     is_awaited: bool,
 ) -> mpsc::Receiver<()> {
     let (opening, listening) = mpsc::channel(1);
-    broker.tasks.spawn(broker_process::wakes::gather().boxed());
+    broker.tasks.spawn(broker_process::wake_batching::gather().boxed());
     if let (Some(clients), Some((first, _))) = (clients, listeners.first()) {
         let (workers, admission) = (broker.workers.handles(), Arc::clone(&broker.admission));
-        broker.tasks.spawn(clients(Entrance::new(first, workers, admission, gate.clone())).boxed());
+        broker
+            .tasks
+            .spawn(clients(MemoryListener::new(first, workers, admission, gate.clone())).boxed());
     }
     let listeners =
         listeners.into_iter().flat_map(|(first, more)| std::iter::once(first).chain(more));
@@ -390,14 +396,14 @@ fn accept_clients(
 }
 
 /// Process-wide resource monitoring: connections, open files and memory.
-struct Watch {
+struct ResourceMonitor {
     admission: Arc<Admission>,
     counters: Arc<MemoryCounters>,
     /// The memory budget in bytes, if known.
     budget: Option<u64>,
 }
 
-impl Watch {
+impl ResourceMonitor {
     fn new(config: &Config, budget: Option<u64>, needs_files: bool) -> Self {
         let counters = Arc::<MemoryCounters>::default();
         let open_files = limits::raise_open_files(config);

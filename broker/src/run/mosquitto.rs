@@ -4,18 +4,18 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use broker_mosquitto::{Faults, Options, Source, Translation, translate};
+use broker_mosquitto::{ConfErrors, ConfSource, Options, Translation, translate};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-use super::{LoadError, earlier_data};
+use super::{LoadError, legacy_data};
 use crate::args::MosquittoArgs;
 use broker_process::text_file::read_text;
 
 /// A temporary data directory for a broker without persistence, removed on exit.
 #[derive(Debug)]
-pub(super) struct TransientFolder(PathBuf);
+pub(super) struct TempDataDir(PathBuf);
 
-impl TransientFolder {
+impl TempDataDir {
     /// Generates a unique path.
     pub(super) fn place() -> Result<PathBuf, LoadError> {
         let path = std::env::temp_dir();
@@ -49,7 +49,7 @@ impl TransientFolder {
     }
 }
 
-impl Drop for TransientFolder {
+impl Drop for TempDataDir {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
             tracing::warn!(path = %self.0.display(), %error, "cannot remove a temporary directory");
@@ -92,7 +92,7 @@ pub fn import_mosquitto(conf: &Path) -> Result<Imported, LoadError> {
 pub(super) fn translate_mosquitto(
     args: &MosquittoArgs,
     transient_dir: &Path,
-) -> Result<Translation, Faults> {
+) -> Result<Translation, ConfErrors> {
     let options = Options {
         ports: &args.ports,
         verbose: args.verbose,
@@ -103,14 +103,14 @@ pub(super) fn translate_mosquitto(
     let path = args.conf.as_ref().map(|path| path.to_string_lossy());
     let mut translation = translate(path.as_deref(), &mut Disk, options)?;
     let own = &translation.config.data_dir;
-    translation.earlier_data_dir.take_if(|earlier| !earlier_data::is_inherited(earlier, own));
+    translation.earlier_data_dir.take_if(|earlier| !legacy_data::is_inherited(earlier, own));
     Ok(translation)
 }
 
 /// The host's file system and name resolver.
 struct Disk;
 
-impl Source for Disk {
+impl ConfSource for Disk {
     fn read(&mut self, path: &str) -> Result<String, String> {
         read_text(Path::new(path))
     }

@@ -9,11 +9,11 @@ use broker_core::router::Message;
 use broker_mosquitto::{DatabaseFile, log_path, read_database};
 use broker_policy::RecordSet;
 
-use broker_cluster::meta::CheckedState;
+use broker_cluster::raft::CheckedState;
 use broker_cluster::threads::Clock;
 
 /// The imported state.
-pub(super) struct FirstState {
+pub(super) struct InitialState {
     pub(super) state: CheckedState,
     /// Queued messages, by bridge name.
     pub(super) bridge_queues: BTreeMap<String, Vec<Message>>,
@@ -21,7 +21,7 @@ pub(super) struct FirstState {
 
 /// Reads the state to bootstrap from. Without a usable file, returns `None` and the broker starts
 /// empty. The file is never modified.
-pub(super) fn first_state(file: &DatabaseFile, policy: &RecordSet) -> Option<FirstState> {
+pub(super) fn first_state(file: &DatabaseFile, policy: &RecordSet) -> Option<InitialState> {
     read(file, policy).unwrap_or_else(|error| {
         tracing::error!(
             path = %file.path.display(),
@@ -40,7 +40,7 @@ fn bytes_of(path: &Path) -> std::io::Result<Option<Vec<u8>>> {
     }
 }
 
-fn read(file: &DatabaseFile, policy: &RecordSet) -> anyhow::Result<Option<FirstState>> {
+fn read(file: &DatabaseFile, policy: &RecordSet) -> anyhow::Result<Option<InitialState>> {
     let Some(bytes) = bytes_of(&file.path)? else { return Ok(None) };
     let log = bytes_of(&log_path(&file.path))?.unwrap_or_default();
     let database = read_database(&bytes, &log, &file.bridges, Clock::start().now())?;
@@ -56,5 +56,5 @@ fn read(file: &DatabaseFile, policy: &RecordSet) -> anyhow::Result<Option<FirstS
     StateSnapshot::from_plain(policy.clone().into(), &database.state).write(&mut content)?;
     let state = CheckedState::check(1, 1, content.into())?;
     tracing::info!(%path, retained, sessions, "imported Mosquitto's data");
-    Ok(Some(FirstState { state, bridge_queues: database.bridge_queues }))
+    Ok(Some(InitialState { state, bridge_queues: database.bridge_queues }))
 }

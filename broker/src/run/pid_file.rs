@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-use super::rights::{Owner, Rights};
+use super::privileges::{Owner, Privileges};
 
 /// A PID file that exists while the broker runs.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct PidFile {
 
 impl PidFile {
     /// Opens the file without truncating it. Failure is logged and is not fatal.
-    pub(super) fn open(path: PathBuf, rights: &Rights) -> Option<Self> {
+    pub(super) fn open(path: PathBuf, rights: &Privileges) -> Option<Self> {
         let as_user = rights.as_user(|| open(&path, OFlags::empty()));
         let opened =
             match (as_user.unwrap_or_else(|error| Err(io::Error::other(error))), rights.owner()) {

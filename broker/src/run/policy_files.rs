@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use broker_config::{Authentication, Config, Integrations, Listener, PolicyPaths};
 use broker_mosquitto::{
-    Fault, Faults, Named, PolicyTexts, ReadPolicy, Warning, adapt_document, policy_records,
+    ConfError, ConfErrors, NamedText, ParsedPolicy, PolicyTexts, Warning, adapt_document,
+    policy_records,
 };
 use broker_policy::realm::{RealmSettings, enter};
 use broker_policy::{Edit, Policy, Record, RecordKey, RecordKind, RecordSet, Settings};
 use broker_records::{Actor, Owner, Via};
 
-use super::mosquitto::TransientFolder;
+use super::mosquitto::TempDataDir;
 use crate::control::{check_writable, create_document};
 use broker_kinds::table::records_of;
 use broker_process::text_file::read_text;
@@ -77,12 +78,12 @@ impl PolicyFiles {
             integrations: config.integrations.clone(),
             is_dynamic: config.control.as_ref().is_some_and(|control| control.dynamic_security),
             is_base_used: config.listeners.iter().any(|listener| listener.policy.is_none()),
-            is_transient: TransientFolder::is_at(&config.data_dir),
+            is_transient: TempDataDir::is_at(&config.data_dir),
         })
     }
 
     /// Reads the files and logs skipped lines.
-    pub(super) fn read(&self) -> Result<RecordSet, Faults> {
+    pub(super) fn read(&self) -> Result<RecordSet, ConfErrors> {
         let mut warnings = Vec::new();
         let records = self.read_with(&mut warnings);
         report(&warnings);
@@ -90,7 +91,7 @@ impl PolicyFiles {
     }
 
     /// Reads the files as at start-up, but creates no document.
-    pub(super) fn test(mut self) -> Result<Vec<Warning>, Faults> {
+    pub(super) fn test(mut self) -> Result<Vec<Warning>, ConfErrors> {
         let mut warnings = Vec::new();
         for path in self.edited_documents().iter().filter(|path| is_missing(path)) {
             let message = format!("{} is missing: it is created at start-up", path.display());
@@ -113,10 +114,10 @@ impl PolicyFiles {
     }
 
     /// Reads the files, adding a warning for each skipped line.
-    pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, Faults> {
+    pub(super) fn read_with(&self, warnings: &mut Vec<Warning>) -> Result<RecordSet, ConfErrors> {
         let (mut records, mut realms, mut faults) = (Vec::new(), BTreeMap::new(), Vec::new());
         for part in &self.parts {
-            let read = part.read().map(|ReadPolicy { records, warnings: more }| {
+            let read = part.read().map(|ParsedPolicy { records, warnings: more }| {
                 warnings.extend(more);
                 records
             });
@@ -131,24 +132,24 @@ impl PolicyFiles {
             }
         }
         faults.extend(self.name_clash(&records));
-        Faults(faults).into_result()?;
+        ConfErrors(faults).into_result()?;
         add_realms(&mut records, realms);
         let invalid = |error: &dyn std::error::Error| {
             let path = self.parts[0].place().to_string_lossy().into_owned();
-            Faults(vec![Fault::Unreadable { at: None, path, reason: error.to_string() }])
+            ConfErrors(vec![ConfError::Unreadable { at: None, path, reason: error.to_string() }])
         };
         records.extend(records_of(&self.integrations).map_err(|error| invalid(&error))?);
         RecordSet::from_records(records).map_err(|error| invalid(&error))
     }
 
     /// Finds a role or group whose name conflicts with one in a realm.
-    fn name_clash(&self, records: &[Record]) -> Option<Fault> {
+    fn name_clash(&self, records: &[Record]) -> Option<ConfError> {
         let mut seen = BTreeSet::new();
         let key = records.iter().map(Record::key).find(|key| !seen.insert(key.clone()))?;
         let path = self.parts[0].place().to_string_lossy().into_owned();
         let reason =
             format!("{key} conflicts with a name in another listener's policy: rename one");
-        Some(Fault::Unreadable { at: None, path, reason })
+        Some(ConfError::Unreadable { at: None, path, reason })
     }
 }
 
@@ -177,14 +178,14 @@ impl PolicyFiles {
     }
 
     /// Creates missing documents and warns about unwritable ones.
-    pub(super) fn prepare_documents(&self, config: &Config) -> Result<(), Faults> {
+    pub(super) fn prepare_documents(&self, config: &Config) -> Result<(), ConfErrors> {
         let password_file = config.control.as_ref().and_then(|c| c.password_init_file.as_deref());
         for document in self.edited_documents() {
             let path = document.to_string_lossy().into_owned();
             if is_missing(&document) {
                 create_document(&document, password_file).map_err(|reason| {
                     let reason = format!("it is missing and can't be created: {reason}");
-                    Faults(vec![Fault::Unreadable { at: None, path, reason }])
+                    ConfErrors(vec![ConfError::Unreadable { at: None, path, reason }])
                 })?;
             } else if let Err(error) = check_writable(&document) {
                 let advice = "let the broker's user write to the file's directory";
@@ -266,7 +267,7 @@ fn add_realms(records: &mut Vec<Record>, realms: BTreeMap<String, RealmSettings>
 }
 
 impl Part {
-    fn read(&self) -> Result<ReadPolicy, Faults> {
+    fn read(&self) -> Result<ParsedPolicy, ConfErrors> {
         let mut faults = Vec::new();
         let mut text = |path: &Option<PathBuf>| {
             let path = path.as_ref()?;
@@ -274,7 +275,7 @@ impl Part {
                 Ok(text) => Some((path.to_string_lossy().into_owned(), text)),
                 Err(reason) => {
                     let path = path.to_string_lossy().into_owned();
-                    faults.push(Fault::Unreadable { at: None, path, reason });
+                    faults.push(ConfError::Unreadable { at: None, path, reason });
                     None
                 }
             }
@@ -282,9 +283,9 @@ impl Part {
         let password_file = text(&self.paths.password_file);
         let acl_file = text(&self.paths.acl_file);
         let document = text(&self.paths.document);
-        Faults(faults).into_result()?;
-        fn named(file: &Option<(String, String)>) -> Option<Named<'_>> {
-            file.as_ref().map(|(path, text)| Named { path, text })
+        ConfErrors(faults).into_result()?;
+        fn named(file: &Option<(String, String)>) -> Option<NamedText<'_>> {
+            file.as_ref().map(|(path, text)| NamedText { path, text })
         }
         policy_records(&PolicyTexts {
             password_file: named(&password_file),

@@ -12,14 +12,16 @@ use broker_policy::RecordSet;
 
 use super::pid_file::PidFile;
 use super::policy_files::PolicyFiles;
-use super::rights::Rights;
-use super::{Facts, LoadedConfig, StartError, Watch, config, earlier_data, memory, mend};
+use super::privileges::Privileges;
+use super::{
+    BrokerInfo, LoadedConfig, ResourceMonitor, StartError, config, legacy_data, memory, repair,
+};
 use crate::console::ConsolePort;
 use crate::listener::{BindError, BoundListener, Clients};
 use broker_cluster::node_identity::Identity;
 use broker_cluster::storage::{DataDirectory, DataDirectoryError};
 use broker_cluster::threads::ListenerId;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 use broker_services::enrolment::{Endpoint, EndpointError};
 use broker_tls::{TlsFiles, TlsStore};
 
@@ -32,8 +34,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The resources passed to the threads.
 pub(super) struct Prepared {
     pub(super) config: Arc<Config>,
-    pub(super) facts: Facts,
-    pub(super) watch: Watch,
+    pub(super) facts: BrokerInfo,
+    pub(super) watch: ResourceMonitor,
     /// The policy files and their records; `None` in a cluster.
     pub(super) policy: Option<(PolicyFiles, RecordSet)>,
     pub(super) directory: DataDirectory,
@@ -54,7 +56,7 @@ pub(super) async fn prepare(
     loaded: LoadedConfig,
     name: &str,
     version: &'static str,
-    rights: &Rights,
+    rights: &Privileges,
     clients: Option<Clients>,
 ) -> Result<Prepared, StartError> {
     let budget = memory::budget(loaded.config.limits.memory_bytes_max);
@@ -72,9 +74,9 @@ pub(super) async fn prepare(
     let directory = patiently(|| open(&config.data_dir, earlier, rights)).await?;
     let config = Arc::new(Config { data_dir: directory.path().to_owned(), ..config });
     let identity = rights.as_user(|| identify(&config, &directory, name))??;
-    let facts = Facts { version, identity, config_digest: loaded.digest };
+    let facts = BrokerInfo { version, identity, config_digest: loaded.digest };
     facts.announce(name, &config);
-    let watch = Watch::new(&config, budget, clients.is_none());
+    let watch = ResourceMonitor::new(&config, budget, clients.is_none());
     let tls = Arc::new(TlsStore::load(files).map_err(|source| StartError::Tls { source })?);
     let mut listeners = Vec::new();
     for (id, listener) in (0u8..).zip(&config.listeners) {
@@ -132,7 +134,7 @@ async fn patiently<T>(mut attempt: impl FnMut() -> Result<T, StartError>) -> Res
             Err(error) if is_held(&error) && started.elapsed() < PATIENCE => {
                 if !is_told {
                     let seconds = PATIENCE.as_secs();
-                    tracing::warn!(error = %Chain(&error), "waiting for up to {seconds} seconds");
+                    tracing::warn!(error = %ErrorChain(&error), "waiting for up to {seconds} seconds");
                 }
                 is_told = true;
                 tokio::time::sleep(PAUSE).await;
@@ -160,9 +162,13 @@ fn is_held(error: &StartError) -> bool {
     }
 }
 
-fn open(own: &Path, earlier: Option<&Path>, rights: &Rights) -> Result<DataDirectory, StartError> {
-    let earlier = earlier.filter(|earlier| earlier_data::is_inherited(earlier, own));
-    let opened = rights.as_user(|| earlier_data::open(own, earlier))?;
+fn open(
+    own: &Path,
+    earlier: Option<&Path>,
+    rights: &Privileges,
+) -> Result<DataDirectory, StartError> {
+    let earlier = earlier.filter(|earlier| legacy_data::is_inherited(earlier, own));
+    let opened = rights.as_user(|| legacy_data::open(own, earlier))?;
     opened.map_err(|source| match (rights.user(), &source) {
         (Some(user), DataDirectoryError::Io { source: error, .. })
             if error.kind() == std::io::ErrorKind::PermissionDenied =>
@@ -183,7 +189,7 @@ fn identify(
     match &config.cluster {
         Some(cluster) => Identity::open(directory, &cluster.id, name)
             .map_err(|source| StartError::Identity { source }),
-        None => mend::open(directory, name),
+        None => repair::open(directory, name),
     }
 }
 

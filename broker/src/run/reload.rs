@@ -11,7 +11,7 @@ use crate::args::RunArgs;
 use broker_cluster::threads::ToWorker;
 use broker_kinds::STACK_BYTES;
 use broker_process::blocking::aside;
-use broker_process::telemetry::{self, Chain};
+use broker_process::telemetry::{self, ErrorChain};
 
 /// The configuration's source and its content at start-up.
 pub(super) struct Reload<'a> {
@@ -60,7 +60,7 @@ impl<'a> Reload<'a> {
     async fn load(&self, broker: &Broker) -> Result<Config, String> {
         let (args, in_force) = (self.args.clone(), broker.workers.schemas.current());
         let load = move || {
-            let config = load_for(&args).map_err(|error| Chain(&error).to_string())?.config;
+            let config = load_for(&args).map_err(|error| ErrorChain(&error).to_string())?.config;
             let compared = schema_files::compare(&config.integrations.schemas, &in_force);
             compared.map(|()| config).map_err(|error| error.to_string())
         };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use broker_config::{EntryError, KeyPath, Mistake, SchemaSpec, SchemaVersion, Step};
+use broker_config::{EntryError, KeyError, KeyPath, SchemaSpec, SchemaVersion, Step};
 use broker_schema::{Schema, SchemaError, Schemas};
 
 /// Maximum record size.
@@ -16,7 +16,7 @@ pub(super) fn read(specs: &mut [SchemaSpec]) -> Result<Vec<String>, EntryError> 
         let mut files = Vec::new();
         for (index, version) in spec.versions.iter_mut().enumerate() {
             let path = || KeyPath::from("versions").join(Step::Index(index));
-            let file = fill(version).map_err(|why| Mistake::new(path(), why));
+            let file = fill(version).map_err(|why| KeyError::new(path(), why));
             files.push(file.map_err(|mistake| mistake.of("schema", &spec.name))?);
         }
         let checked = Schema::compile(spec).and_then(|schema| schema.compatibility(None));
@@ -45,7 +45,7 @@ fn in_file(error: SchemaError, files: &[Option<String>]) -> SchemaError {
     let [_, Step::Index(index), ..] = *error.path.steps() else { return error };
     let Some(Some(file)) = files.get(index) else { return error };
     let message = format!("{file}: {}", error.mistake);
-    SchemaError { mistake: broker_schema::Mistake { place: None, message }, ..error }
+    SchemaError { mistake: broker_schema::CompileError { place: None, message }, ..error }
 }
 
 /// Loads a version's file and returns its name.

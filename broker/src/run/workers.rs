@@ -6,16 +6,16 @@ use std::thread::JoinHandle;
 
 use broker_config::{Config, Durability};
 use broker_policy::Policy;
-use broker_policy::placeholder::Mistake;
+use broker_policy::placeholder::PlaceholderError;
 use tokio::sync::mpsc;
 
 use super::StartError;
 use super::config::engine;
 use crate::worker::{self, WorkerShared};
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::threads::{Clock, ToHub, ToWorker, WorkerHandle};
-use broker_kinds::schemas::InForce;
-use broker_process::vital::{self, panic_message};
+use broker_kinds::schemas::ActiveSchemas;
+use broker_process::critical::{self, panic_message};
 use broker_services::login::{Logins, PasswordPool};
 use broker_tls::TlsStore;
 
@@ -29,7 +29,7 @@ pub(super) fn shared(
     config: &Config,
     clock: Clock,
     tls: &Arc<TlsStore>,
-    meta: &MetaGroup,
+    meta: &RaftGroup,
     hub: mpsc::Sender<ToHub>,
     workers: &Arc<[WorkerHandle]>,
 ) -> Result<WorkerShared, StartError> {
@@ -53,7 +53,7 @@ pub(super) fn shared(
         http: Arc::default(),
         secret: meta.secret(),
         policy,
-        schemas: InForce::default(),
+        schemas: ActiveSchemas::default(),
         extensions: Default::default(),
         retained: meta.retained(),
         sessions: (config.durability != Durability::Memory).then(|| meta.state()),
@@ -69,8 +69,8 @@ fn log_mistaken_denials(policy: &Policy) {
     const ROLES_MAX: usize = 20;
     let mistakes = policy.roles().filter_map(|role| {
         let mut denials = role.acls.iter().filter(|acl| !acl.allow);
-        let mistake =
-            denials.find_map(|acl| Mistake::in_topic(&acl.topic, false, role.substitution));
+        let mistake = denials
+            .find_map(|acl| PlaceholderError::in_topic(&acl.topic, false, role.substitution));
         Some((&role.name, mistake?))
     });
     for (role, error) in mistakes.take(ROLES_MAX) {
@@ -84,8 +84,8 @@ pub(super) struct Workers {
     threads: Vec<JoinHandle<io::Result<()>>>,
     logins: Arc<Logins>,
     pub(super) http: Arc<worker::HttpShared>,
-    pub(super) schemas: InForce,
-    pub(super) extensions: broker_kinds::extensions::InForce,
+    pub(super) schemas: ActiveSchemas,
+    pub(super) extensions: broker_kinds::extensions::ActiveExtensions,
     /// Closed when the hub has ended.
     hub: mpsc::Sender<ToHub>,
 }
@@ -125,7 +125,7 @@ impl Workers {
         let closed = self.handles.iter().map(|worker| Box::pin(worker.inbox.closed()));
         let number = tokio::select! {
             biased;
-            reason = vital::failure() => return reason,
+            reason = critical::failure() => return reason,
             ((), number, _) = futures::future::select_all(closed) => number,
             () = self.hub.closed() => return "the hub has ended".to_owned(),
         };

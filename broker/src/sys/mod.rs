@@ -4,7 +4,7 @@
 //! threads' counters and sends changed values to the workers. An interval of 0 disables it.
 
 mod load;
-mod source;
+mod overlay;
 mod values;
 
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use std::time::Duration;
 use broker_core::engine::{Counters, SysValue};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::threads::{ListenerCounters, ToWorker, WorkerHandle};
-use broker_services::totals::Totals;
+use broker_services::cluster_stats::Totals;
 
-pub use source::SysTree;
+pub use overlay::SysTree;
 use values::{ClusterReading, Reading, Values};
 
 /// The task's dependencies.
@@ -29,7 +29,7 @@ pub struct SysParts {
     /// When the process started.
     pub started: std::time::Instant,
     /// The Raft group, for retained messages.
-    pub meta: MetaGroup,
+    pub meta: RaftGroup,
     /// Cluster-wide totals.
     pub totals: Totals,
     /// Whether this broker is a cluster member. A stand-alone broker omits the cluster topics.

@@ -8,7 +8,7 @@ use broker_core::engine::{Counters, SysValue};
 use broker_core::state::SessionTotals;
 
 use super::load::{Load, SPANS};
-use broker_services::totals::ClusterTotals;
+use broker_services::cluster_stats::ClusterTotals;
 
 /// A snapshot of cluster statistics.
 #[derive(Debug, Clone, Copy, Default)]
@@ -220,10 +220,10 @@ impl Values {
 
 #[cfg(test)]
 mod tests {
-    use broker_core::state::AwayTotals;
+    use broker_core::state::OfflineTotals;
 
     use super::*;
-    use broker_services::totals::NodeTotals;
+    use broker_services::cluster_stats::NodeTotals;
 
     const INTERVAL: Duration = Duration::from_secs(10);
 
@@ -241,7 +241,7 @@ mod tests {
             output_bytes: 60,
             ..Counters::default()
         };
-        let away = AwayTotals { sessions: 10, subscriptions: 70, shared_subscriptions: 30 };
+        let away = OfflineTotals { sessions: 10, subscriptions: 70, shared_subscriptions: 30 };
         let durable = SessionTotals {
             sessions: 11,
             messages: 100,
@@ -301,7 +301,7 @@ mod tests {
             ..NodeTotals::default()
         };
         let cluster = ClusterReading { members: 3, totals: ClusterTotals { nodes: 2, sum } };
-        let away = AwayTotals { sessions: 10, subscriptions: 7, shared_subscriptions: 3 };
+        let away = OfflineTotals { sessions: 10, subscriptions: 7, shared_subscriptions: 3 };
         let durable =
             SessionTotals { messages: 100, bytes: 1_000, away, ..SessionTotals::default() };
         let reading = Reading {

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use broker_config::{Authentication, Listener};
 use broker_core::codec::ReasonCode;
-use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Profile};
+use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Profile};
 use broker_policy::realm::user_in;
 use broker_policy::{AuthDecision, Credential, PasswordHash, RefusalReason};
 
 /// The authentication methods that a listener accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Proofs {
+pub(super) struct AuthMethods {
     pub(super) password: bool,
     pub(super) certificate: bool,
     /// The username is trusted without verification.
@@ -21,7 +21,7 @@ pub(super) struct Proofs {
     pub(super) anonymous: bool,
 }
 
-impl Proofs {
+impl AuthMethods {
     pub(super) fn of(listener: &Listener) -> Self {
         Self {
             password: listener.allows(Authentication::Password),
@@ -53,7 +53,7 @@ pub(super) enum Decision {
 }
 
 /// As in Mosquitto, a certificate-only listener ignores the username in CONNECT.
-pub(super) fn ignore_given_name(proofs: Proofs, profile: Profile, request: &mut AuthRequest) {
+pub(super) fn ignore_given_name(proofs: AuthMethods, profile: Profile, request: &mut AuthRequest) {
     let is_named = request.certificate_name.is_some();
     if profile == Profile::Mosquitto && proofs.is_certificate_all() && is_named {
         request.username = None;
@@ -69,7 +69,7 @@ const SDK_METRICS: [&str; 6] =
 ///
 /// `outside`: the name in its certificate from an identity provider's CA.
 pub(super) fn remove_sdk_metrics(
-    proofs: Proofs,
+    proofs: AuthMethods,
     realm: Option<&str>,
     request: &mut AuthRequest,
     outside: Option<&Arc<str>>,
@@ -105,7 +105,7 @@ pub(super) fn remove_sdk_metrics(
 /// requires that user's password.
 ///
 /// `realm`: the listener's user namespace.
-pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest) -> Decision {
+pub(super) fn decide(proofs: AuthMethods, realm: Option<&str>, request: &AuthRequest) -> Decision {
     let policy = &request.policy;
     let certified = request.certificate_name.as_ref().filter(|_| proofs.certificate);
     let named = request.username.as_ref();
@@ -116,7 +116,7 @@ pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest)
         let (username, client_id) = (user.as_deref(), request.client_id.as_str());
         let credential = Credential::Certificate { valid_from: request.certificate_valid_from };
         match policy.authenticate(username, client_id, credential) {
-            AuthDecision::Accepted => return accepted(user, AuthProof::Certificate),
+            AuthDecision::Accepted => return accepted(user, AuthMethod::Certificate),
             // A password user may also present a certificate.
             AuthDecision::Refused(RefusalReason::CertificateNotAccepted)
                 if request.password.is_some() => {}
@@ -143,7 +143,7 @@ pub(super) fn decide(proofs: Proofs, realm: Option<&str>, request: &AuthRequest)
     let user = user_of(realm, named);
     match policy.authenticate(user.as_deref(), request.client_id.as_str(), credential) {
         AuthDecision::Refused(reason) => Decision::Refused(reason),
-        AuthDecision::Accepted => accepted(user, AuthProof::None),
+        AuthDecision::Accepted => accepted(user, AuthMethod::None),
         AuthDecision::NeedsVerification(hash) => match user {
             Some(username) => Decision::Password { username, hash },
             None => Decision::Refused(RefusalReason::CredentialMissing),
@@ -168,7 +168,7 @@ pub(super) fn is_for_certificate_source(
 /// Whether to query identity providers before applying `own`: for an unknown username, or a
 /// password without a username, which may be a token.
 pub(super) fn is_for_password_sources(
-    proofs: Proofs,
+    proofs: AuthMethods,
     realm: Option<&str>,
     request: &AuthRequest,
     own: &Decision,
@@ -182,7 +182,7 @@ pub(super) fn is_for_password_sources(
 /// Whether to query extensions before applying `own`: for an unknown username, if the listener
 /// checks passwords or has verified the client's certificate.
 pub(super) fn is_for_extensions(
-    proofs: Proofs,
+    proofs: AuthMethods,
     realm: Option<&str>,
     request: &AuthRequest,
     own: &Decision,
@@ -202,7 +202,7 @@ impl Decision {
         matches!(
             self,
             Self::Refused(RefusalReason::UnknownUser | RefusalReason::AnonymousRefused)
-                | Self::Done(AuthOutcome::Accepted { proof: AuthProof::None, .. })
+                | Self::Done(AuthOutcome::Accepted { proof: AuthMethod::None, .. })
         )
     }
 }
@@ -223,7 +223,7 @@ pub(super) fn without_token(username: &str) -> &str {
     }
 }
 
-fn accepted(username: Option<Arc<str>>, proof: AuthProof) -> Decision {
+fn accepted(username: Option<Arc<str>>, proof: AuthMethod) -> Decision {
     Decision::Done(AuthOutcome::Accepted { username, proof })
 }
 

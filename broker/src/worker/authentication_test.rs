@@ -3,18 +3,18 @@
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Profile};
+use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Profile};
 use broker_core::types::ProtocolVersion;
 use broker_policy::{Client, PasswordHash, Policy, Record, RefusalReason, Settings};
 
-use super::authentication::{Decision, Proofs, decide, ignore_given_name, remove_sdk_metrics};
+use super::authentication::{AuthMethods, Decision, decide, ignore_given_name, remove_sdk_metrics};
 
-const PASSWORD: Proofs =
-    Proofs { password: true, certificate: false, word: false, none: false, anonymous: true };
-const BOTH: Proofs = Proofs { certificate: true, ..PASSWORD };
-const CERTIFICATE: Proofs = Proofs { password: false, ..BOTH };
-const WORD: Proofs = Proofs { password: false, word: true, ..PASSWORD };
-const NONE: Proofs = Proofs { password: false, none: true, ..PASSWORD };
+const PASSWORD: AuthMethods =
+    AuthMethods { password: true, certificate: false, word: false, none: false, anonymous: true };
+const BOTH: AuthMethods = AuthMethods { certificate: true, ..PASSWORD };
+const CERTIFICATE: AuthMethods = AuthMethods { password: false, ..BOTH };
+const WORD: AuthMethods = AuthMethods { password: false, word: true, ..PASSWORD };
+const NONE: AuthMethods = AuthMethods { password: false, none: true, ..PASSWORD };
 
 fn policy() -> Policy {
     let hash = PasswordHash::pbkdf2_sha512(b"secret", &[7; 16], 1).unwrap();
@@ -45,7 +45,7 @@ fn request(username: Option<&str>, password: Option<&[u8]>, name: Option<&str>) 
 fn is_certified_as(decision: &Decision, wanted: &str) -> bool {
     matches!(
         decision,
-        Decision::Done(AuthOutcome::Accepted { username: Some(name), proof: AuthProof::Certificate })
+        Decision::Done(AuthOutcome::Accepted { username: Some(name), proof: AuthMethod::Certificate })
             if &**name == wanted
     )
 }
@@ -159,7 +159,7 @@ fn a_listener_that_takes_no_anonymous_clients_refuses_them_whatever_the_policy_s
     let nameless = open(request(None, None, None));
     assert_eq!(name_of(&decide(PASSWORD, None, &nameless)), Some(None));
     for proofs in [PASSWORD, BOTH, WORD] {
-        let closed = Proofs { anonymous: false, ..proofs };
+        let closed = AuthMethods { anonymous: false, ..proofs };
         let refused = Decision::Refused(RefusalReason::AnonymousRefused);
         assert_eq!(decide(closed, None, &nameless), refused);
     }
@@ -169,7 +169,7 @@ fn a_listener_that_takes_no_anonymous_clients_refuses_them_whatever_the_policy_s
 fn an_empty_user_name_is_none() {
     let empty = open(request(Some(""), None, None));
     assert_eq!(name_of(&decide(PASSWORD, None, &empty)), Some(None));
-    let closed = Proofs { anonymous: false, ..PASSWORD };
+    let closed = AuthMethods { anonymous: false, ..PASSWORD };
     assert_eq!(decide(closed, None, &empty), Decision::Refused(RefusalReason::AnonymousRefused));
 }
 

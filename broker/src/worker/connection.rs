@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use broker_core::engine::{Applicant, ConnectionOrigin};
+use broker_core::engine::{ConnectionOrigin, RejectedClient};
 use broker_core::types::ConnectionId;
 
 use super::handshake::shake_hands;
@@ -14,8 +14,8 @@ use super::readers::receive;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
 use super::tasks::contained;
+use super::tls_scheduler::{ConnectTimer, is_abandoned};
 use super::transport::{Stream, Transport};
-use super::turns::{ClientTime, is_abandoned};
 use broker_cluster::threads::{AcceptedSocket, ConnectionPermit, ConnectionSlot, ListenerId};
 use broker_tls::{FailedHandshake, tell_refused};
 
@@ -49,7 +49,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
         // tasks would delay connected clients.
         place.waits_for_client();
         let listener = &worker.shared.listeners[usize::from(id.0)];
-        let time = ClientTime::new(accepted);
+        let time = ConnectTimer::new(accepted);
         let handshake = contained(shake_hands(&worker, stream, id, listener, &mut place, &time));
         let timeout = Duration::from_millis(worker.shared.engine.connect_timeout_millis());
         match time.within(timeout, handshake).await {
@@ -99,7 +99,7 @@ pub(super) fn accept(worker: &Rc<Worker>, accepted: AcceptedSocket) {
 
 /// Adds a failed handshake to the timeline.
 fn note_failed(worker: &Worker, address: Option<SocketAddr>, username: Option<&str>, why: &str) {
-    let who = Applicant { address, client_id: None, username };
+    let who = RejectedClient { address, client_id: None, username };
     let reason = format!("the handshake failed: {why}");
     // No flush follows, so the cached iteration time must not be used.
     worker.engine.borrow_mut().note_refused(worker.shared.clock.now(), who, reason.into());

@@ -8,12 +8,12 @@ use broker_core::types::{ClientId, ProtocolVersion};
 use broker_policy::Action;
 use broker_policy::realm::name_of;
 
-use broker_process::telemetry::LineLimit;
+use broker_process::telemetry::LogRateLimit;
 use broker_services::audit::{self, Attempt, Refused};
 
-static REFUSED: LineLimit = LineLimit::new("more clients were refused");
-static READERS: LineLimit = LineLimit::new("more clients had stream read problems");
-static DENIED: LineLimit = LineLimit::new("more clients were not authorised");
+static REFUSED: LogRateLimit = LogRateLimit::new("more clients were refused");
+static READERS: LogRateLimit = LogRateLimit::new("more clients had stream read problems");
+static DENIED: LogRateLimit = LogRateLimit::new("more clients were not authorised");
 
 /// Unauthenticated clients choose their names, and must not flood the log with them.
 const NAME_BYTES_MAX: usize = 512;

@@ -4,7 +4,7 @@ use broker_control::{Failure, refusal, response_topic};
 use broker_core::engine::{ControlMessage, Engine};
 
 use super::state::Worker;
-use broker_cluster::threads::ControlOrder;
+use broker_cluster::threads::ControlAction;
 
 impl Worker {
     /// Queues a client's commands, or responds with an error.
@@ -19,21 +19,21 @@ impl Worker {
     }
 
     /// Executes one action. Its sender may have stopped waiting.
-    pub(super) fn obey(&self, engine: &mut Engine, order: ControlOrder) {
+    pub(super) fn obey(&self, engine: &mut Engine, order: ControlAction) {
         let now = self.now();
         match order {
-            ControlOrder::Spare(connection) => engine.spare(now, Some(connection)),
-            ControlOrder::Answer { topic, payload, only } => {
+            ControlAction::Spare(connection) => engine.spare(now, Some(connection)),
+            ControlAction::Answer { topic, payload, only } => {
                 engine.answer_command(now, &topic, &payload, only);
                 engine.spare(now, None);
             }
-            ControlOrder::Kick(users, reply) => {
+            ControlAction::Kick(users, reply) => {
                 for (_, connection) in engine.inspect().connections_of(&users) {
                     engine.kick(now, connection);
                 }
                 let _ = reply.send(Vec::new());
             }
-            ControlOrder::Locate(users, reply) => {
+            ControlAction::Locate(users, reply) => {
                 let found = engine.inspect().connections_of(&users).into_iter().map(
                     |(user, connection)| {
                         let address = self.socket(connection).and_then(|socket| socket.address());

@@ -3,13 +3,13 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use broker_services::pacing::Portions;
+use broker_services::pacing::Pacer;
 
 use super::state::Worker;
 
 /// The requested drain rate.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct DrainRate {
     /// 0: no drain.
     clients_per_second: Cell<u32>,
     is_running: Cell<bool>,
@@ -29,7 +29,7 @@ pub(super) fn set_pace(worker: &Rc<Worker>, clients_per_second: u32) {
 }
 
 async fn run(worker: &Worker) {
-    let (mut portions, mut interval) = (Portions::default(), Portions::interval());
+    let (mut portions, mut interval) = (Pacer::default(), Pacer::interval());
     loop {
         interval.tick().await;
         let pace = worker.pace.clients_per_second.get();

@@ -8,19 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::codec::ReasonCode;
-use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, ExchangeOutcome, ExchangeRequest};
+use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, ExchangeOutcome, ExchangeRequest};
 use broker_core::types::{ClientId, ConnectionId};
-use broker_extension::{Answer, Event, Field, Hook, Number, items};
+use broker_extension::{Event, Field, Hook, HookOutput, Number, items};
 use broker_logins::{Identity, User};
 use broker_policy::Policy;
-use broker_policy::outside::{LoginEnd, OutsideUser, in_realm};
+use broker_policy::external_user::{ExternalUser, LoginEnd, in_realm};
 use broker_policy::realm::name_of;
 use broker_redact::Sensitive;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
-use super::authentication::{Decision, Proofs, is_for_extensions};
-use super::refused::QUOTA_USED;
+use super::authentication::{AuthMethods, Decision, is_for_extensions};
+use super::rejections::QUOTA_USED;
 use super::socket::{Phase, Socket};
 use super::state::Worker;
 use broker_kinds::extensions::{Conclusion, Outcome, refusal};
@@ -95,7 +95,7 @@ impl Worker {
     pub(super) fn login_event(
         &self,
         socket: &Socket,
-        proofs: Proofs,
+        proofs: AuthMethods,
         request: &AuthRequest,
         own: &Decision,
     ) -> Option<Box<Event>> {
@@ -135,7 +135,7 @@ impl Worker {
                 Some(Err(refusal)) => worker.turn_away(connection, &refusal),
                 Some(Ok(admitted)) => {
                     let (username, proof) =
-                        (Some(Arc::clone(&admitted.username)), AuthProof::Source);
+                        (Some(Arc::clone(&admitted.username)), AuthMethod::Source);
                     worker.look_after(&socket, &request.client_id, admitted, &event);
                     worker.accept(connection, &request, AuthOutcome::Accepted { username, proof });
                 }
@@ -183,7 +183,7 @@ impl Worker {
             event.set(Field::Password, Some(&data));
             event.set(Field::State, state.as_ref());
             let (event, conclusion) = self.shared.extensions.ask(only.as_deref(), event).await;
-            let Some((extension, Outcome::Answered(Answer::Challenge))) = &conclusion else {
+            let Some((extension, Outcome::Answered(HookOutput::Challenge))) = &conclusion else {
                 break (event, conclusion);
             };
             self.open_socket(id)?;
@@ -203,9 +203,9 @@ impl Worker {
             (self.open_socket(id)?, event.get(Field::Reply).unwrap_or_default().into());
         // Only an authenticated client's name includes a provider.
         if let Some((username, before)) =
-            username.as_ref().and_then(|it| Some((it, OutsideUser::of(it)?)))
+            username.as_ref().and_then(|it| Some((it, ExternalUser::of(it)?)))
         {
-            let now = OutsideUser::of(&admitted.username)?;
+            let now = ExternalUser::of(&admitted.username)?;
             let is_same = name_of(Some(username)) == name_of(Some(&admitted.username))
                 && (before.source, before.groups) == (now.source, now.groups);
             if !is_same {
@@ -232,7 +232,7 @@ impl Worker {
     ) -> Option<Result<Admitted, Refusal>> {
         let (extension, outcome) = conclusion?;
         let name = extension.name();
-        if outcome != Outcome::Answered(Answer::Allow) {
+        if outcome != Outcome::Answered(HookOutput::Allow) {
             let remark = refusal(name, Hook::Authenticate, outcome);
             return Some(Err((remark.code, remark.text)));
         }

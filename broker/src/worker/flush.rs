@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use broker_core::codec::ReasonCode;
-use broker_core::engine::{AuthOutcome, AuthProof, AuthRequest, Effect, Profile};
+use broker_core::engine::{AuthMethod, AuthOutcome, AuthRequest, Effect, Profile};
 use broker_core::types::{ClientId, ConnectionId};
 use broker_policy::realm::{name_of, without_attributes};
 use broker_policy::{PasswordHash, RefusalReason, VerificationCost, scram};
@@ -17,21 +17,21 @@ use super::authentication::{
 };
 use super::connection::{close_in_time, linger, write_when_there_is_room};
 use super::connection_log;
-use super::refused::{QUOTA_USED, Why};
+use super::rejections::{QUOTA_USED, Why};
 use super::socket::{Phase, Socket};
 use super::state::Worker;
 use broker_cluster::threads::ToHub;
 
 /// Buffers that live as long as the task.
 #[derive(Default)]
-struct Pass {
+struct FlushBuffers {
     effects: Vec<Effect>,
     touched: Vec<ConnectionId>,
 }
 
 /// Flushes after each iteration, until dropped.
 pub(super) async fn run(worker: Rc<Worker>) {
-    let mut pass = Pass::default();
+    let mut pass = FlushBuffers::default();
     loop {
         worker.flush.wait().await;
         worker.end(&mut pass);
@@ -39,7 +39,7 @@ pub(super) async fn run(worker: Rc<Worker>) {
 }
 
 impl Worker {
-    fn end(self: &Rc<Self>, pass: &mut Pass) {
+    fn end(self: &Rc<Self>, pass: &mut FlushBuffers) {
         loop {
             self.engine.borrow_mut().take_effects(&mut pass.effects);
             let has_effects = !pass.effects.is_empty();
@@ -200,7 +200,7 @@ impl Worker {
         let (realm, logins) = (self.realm_of(socket.listener), &self.shared.logins);
         let certificate = socket.certificate.take().filter(|_| proofs.certificate);
         remove_sdk_metrics(proofs, realm, &mut request, certificate.as_ref().map(|it| &it.name));
-        let certificate = match super::pinned::settle(realm, &mut request, certificate) {
+        let certificate = match super::key_pinning::settle(realm, &mut request, certificate) {
             Ok(certificate) => certificate,
             Err(reason) => return self.refuse(connection, &request, reason),
         };
@@ -209,7 +209,7 @@ impl Worker {
         {
             request.username = Some(Arc::clone(&certificate.name));
             let login = logins.by_certificate(certificate).map(|login| (login, None));
-            return self.admit(&socket, &request, login, AuthProof::Certificate);
+            return self.admit(&socket, &request, login, AuthMethod::Certificate);
         }
         ignore_given_name(proofs, self.shared.engine.mqtt.profile, &mut request);
         let decision = decide(proofs, realm, &request);
@@ -248,7 +248,7 @@ impl Worker {
         let password = Zeroizing::new(request.password.take().unwrap_or_default().into_vec());
         let counters = &self.handle.counters;
         let accepted =
-            AuthOutcome::Accepted { username: Some(username), proof: AuthProof::Password };
+            AuthOutcome::Accepted { username: Some(username), proof: AuthMethod::Password };
         if hash.cost() == VerificationCost::Inline {
             counters.password_verified();
             return if hash.verify(&password) {

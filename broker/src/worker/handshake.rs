@@ -1,4 +1,4 @@
-//! PROXY protocol, TLS and WebSocket handshakes. TLS handshakes are [scheduled](super::turns).
+//! PROXY protocol, TLS and WebSocket handshakes. TLS handshakes are [scheduled](super::tls_scheduler).
 
 use broker_config::{Listener, Protocol};
 use broker_core::engine::{ConnectionOrigin, Profile};
@@ -9,10 +9,10 @@ use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 
 use super::proxy_protocol::read_header;
 use super::state::Worker;
+use super::tls_scheduler::{ConnectTimer, PendingClient};
 use super::transport::{Stream, TlsStream, Transport, WebSocket};
-use super::turns::{ClientTime, Newcomer};
 use broker_cluster::threads::{ConnectionPermit, ListenerId};
-use broker_tls::{NothingCame, OutsideCertificate, username, valid_from};
+use broker_tls::{ExternalCertificate, NoDataReceived, username, valid_from};
 
 /// The first byte of a TLS handshake. Source: RFC 8446 section 5.1.
 const HANDSHAKE_RECORD: u8 = 22;
@@ -21,7 +21,7 @@ const HANDSHAKE_RECORD: u8 = 22;
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
 /// The handshake result: the transport and the client's certificate identity.
-type Greeted = (Transport, ConnectionOrigin, Option<Box<OutsideCertificate>>);
+type Greeted = (Transport, ConnectionOrigin, Option<Box<ExternalCertificate>>);
 
 /// Runs the PROXY protocol, TLS and WebSocket handshakes that the listener requires.
 ///
@@ -33,7 +33,7 @@ pub(super) async fn shake_hands(
     id: ListenerId,
     listener: &Listener,
     place: &mut ConnectionPermit,
-    time: &ClientTime,
+    time: &ConnectTimer,
 ) -> std::io::Result<Greeted> {
     // Allocate nothing until the client sends data.
     first_byte(&stream).await?;
@@ -60,7 +60,7 @@ pub(super) async fn shake_hands(
         return Ok((Transport::new(stream.try_into()?, None, websocket), origin, None));
     }
     let address = place.proxied().or_else(|| stream.address());
-    let who = Newcomer { address: address.map(|address| address.ip()), time };
+    let who = PendingClient { address: address.map(|address| address.ip()), time };
     worker.handshakes.begin(&who, place.admission(), left_after_hello(&stream)).await?;
     Box::pin(secure(worker, stream, id, listener, &who)).await
 }
@@ -71,7 +71,7 @@ async fn secure(
     stream: Stream,
     id: ListenerId,
     listener: &Listener,
-    who: &Newcomer<'_>,
+    who: &PendingClient<'_>,
 ) -> std::io::Result<Greeted> {
     let asks = listener.client_certificates;
     let config = worker.shared.tls.listener(id.0, asks);
@@ -96,13 +96,13 @@ async fn secure(
 /// Waits for the first byte without consuming it.
 ///
 /// # Errors
-/// [`NothingCame`]: the connection ended before it.
+/// [`NoDataReceived`]: the connection ended before it.
 async fn first_byte(stream: &Stream) -> std::io::Result<()> {
     match stream {
         Stream::Unix(_) | Stream::Memory(_) => stream.readable().await,
         Stream::Tcp(tcp) => match tcp.peek(&mut [0]).await {
             Ok(1..) => Ok(()),
-            Ok(0) | Err(_) => Err(std::io::Error::other(NothingCame)),
+            Ok(0) | Err(_) => Err(std::io::Error::other(NoDataReceived)),
         },
     }
 }

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use broker_config::Listener;
 use broker_core::engine::{AuthOutcome, AuthRequest};
 use broker_core::types::ProtocolVersion;
-use broker_logins::{Question, Rights};
-use broker_policy::outside::in_realm;
+use broker_logins::{Permissions, ProviderRequest};
+use broker_policy::external_user::in_realm;
 use broker_policy::{Action, PasswordHash, Policy, RefusalReason};
 use zeroize::Zeroizing;
 
 use super::WorkerShared;
-use super::authentication::{Decision, Proofs, decide, is_for_password_sources, without_token};
-use broker_cluster::meta::MetaGroup;
+use super::authentication::{
+    AuthMethods, Decision, decide, is_for_password_sources, without_token,
+};
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::threads::ListenerId;
 use broker_services::login::{Login, Logins, PasswordPool};
 
@@ -30,7 +32,7 @@ impl Credentials {
 
 /// The users and their password verifiers.
 pub(crate) struct HttpLogins {
-    meta: MetaGroup,
+    meta: RaftGroup,
     passwords: Arc<PasswordPool>,
     sources: Arc<Logins>,
 }
@@ -39,7 +41,7 @@ impl HttpLogins {
     /// The client identifier of every request, as in Mosquitto.
     pub(crate) const CLIENT_ID: &str = "http-api";
 
-    pub(crate) fn new(shared: &WorkerShared, meta: &MetaGroup) -> Self {
+    pub(crate) fn new(shared: &WorkerShared, meta: &RaftGroup) -> Self {
         let (passwords, sources) = (Arc::clone(&shared.passwords), Arc::clone(&shared.logins));
         Self { meta: meta.clone(), passwords, sources }
     }
@@ -56,11 +58,11 @@ impl HttpLogins {
         topic: &str,
     ) -> Result<bool, RefusalReason> {
         let policy = self.meta.policy().borrow().policy.clone();
-        let (proofs, request) = (Proofs::of(listener), request(&policy, credentials));
+        let (proofs, request) = (AuthMethods::of(listener), request(&policy, credentials));
         let realm = listener.policy.as_ref().map(|policy| &*policy.realm);
         let decision = decide(proofs, realm, &request);
         if self.sources.serves(id) && is_for_password_sources(proofs, realm, &request, &decision) {
-            let question = Question {
+            let question = ProviderRequest {
                 username: request.username.as_deref().unwrap_or_default().to_owned(),
                 client_id: Self::CLIENT_ID.to_owned(),
                 password: credentials.map(|own| own.password.clone()).filter(|own| !own.is_empty()),
@@ -124,7 +126,7 @@ async fn outside_may_read(
     let client = policy.authorizer(Some(&username), client_id);
     Ok(match (login.rights(), login.topic_checks(client_id)) {
         _ if !client.is_asked(Action::Receive, topic) => client.allows(Action::Receive, topic),
-        (Rights::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
+        (Permissions::Listed(grants), _) => grants.allow(&client, Action::Receive, topic),
         (_, Some(checks)) => {
             checks.decide(Action::Receive, topic.into()).await.is_ok_and(|answer| answer.is_allowed)
         }

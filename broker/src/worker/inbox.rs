@@ -6,13 +6,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use super::STOP_TIMEOUT;
-use super::authentication::Proofs;
+use super::authentication::AuthMethods;
 use super::connection::accept;
 use super::drain::set_pace;
 use super::flush::tell_dropping;
 use super::state::Worker;
 use broker_cluster::threads::{ToHub, ToWorker};
-use broker_process::wakes::gathered;
+use broker_process::wake_batching::gathered;
 
 /// Messages handled before yielding to the sockets.
 const MESSAGES_PER_TURN: usize = 64;
@@ -99,7 +99,7 @@ impl Worker {
                 accept(self, socket);
             }
             ToWorker::Listeners(listeners) => {
-                *self.proofs.borrow_mut() = listeners.iter().map(Proofs::of).collect();
+                *self.proofs.borrow_mut() = listeners.iter().map(AuthMethods::of).collect();
             }
             ToWorker::Claimed { connection, outcome } => engine.claimed(now, connection, outcome),
             ToWorker::TakeOver { client_id, claim, clean_start, reply } => {

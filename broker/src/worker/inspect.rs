@@ -1,8 +1,8 @@
 //! Adds listener names, byte counts and client certificates to the results of admin queries.
 
 use broker_admin_api::ClientDetail;
-use broker_certificates::Facts;
-use broker_cluster::threads::{CertificateBatch, ShownCertificate, WorkerView};
+use broker_certificates::CertificateFields;
+use broker_cluster::threads::{CertificateBatch, PresentedCertificate, WorkerView};
 use broker_core::engine::Inspector;
 use broker_core::scan::{BATCH_BUDGET, Scan};
 
@@ -22,7 +22,7 @@ impl WorkerView for Worker {
             let Some(socket) = self.socket(id) else { return Some(detail) };
             connection.counters.bytes_in = socket.bytes_in.get();
             connection.counters.bytes_out = socket.bytes_out.get();
-            let facts = socket.transport().client_chain().first().and_then(Facts::of);
+            let facts = socket.transport().client_chain().first().and_then(CertificateFields::of);
             let revoked = self.shared.tls.revoked().listed();
             connection.certificate = facts.map(|facts| broker_tls::summary(&facts, &revoked));
         }
@@ -35,7 +35,7 @@ impl WorkerView for Worker {
             found.extend(self.socket_at(slot).and_then(|socket| {
                 let der = socket.transport().client_chain().first()?.to_vec();
                 let client_id = inspector.client_id_of(socket.connection)?.clone();
-                Some(ShownCertificate { slot, client_id, der })
+                Some(PresentedCertificate { slot, client_id, der })
             }));
             0
         });

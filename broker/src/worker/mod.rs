@@ -10,25 +10,25 @@ mod connection;
 mod connection_log;
 mod control;
 mod drain;
-mod enforce;
+mod extension_acl;
 mod extension_login;
-mod extension_rights;
+mod external_acl;
+mod external_login;
 mod flush;
 mod handshake;
 mod http;
 mod http_login;
 mod inbox;
 mod inspect;
+mod key_pinning;
 mod linger;
 mod outbox;
-mod outside;
-mod outside_topics;
-mod pinned;
+mod policy_update;
 mod poller;
 mod proxy_protocol;
 mod readers;
-mod refused;
-mod revoked;
+mod rejections;
+mod revocation;
 mod scram;
 mod signal;
 mod socket;
@@ -36,8 +36,8 @@ mod state;
 mod streams;
 mod tasks;
 mod timer;
+mod tls_scheduler;
 mod transport;
-mod turns;
 
 #[cfg(test)]
 mod authentication_test;
@@ -89,9 +89,9 @@ pub struct WorkerShared {
     /// The policy to enforce until the hub sends an update.
     pub policy: Arc<Policy>,
     /// The active schemas.
-    pub schemas: broker_kinds::schemas::InForce,
+    pub schemas: broker_kinds::schemas::ActiveSchemas,
     /// The active extensions.
-    pub extensions: broker_kinds::extensions::InForce,
+    pub extensions: broker_kinds::extensions::ActiveExtensions,
     /// The retained messages.
     pub retained: Arc<dyn RetainedSource>,
     /// The durable sessions; `None` if sessions are in-memory only.
@@ -143,15 +143,15 @@ async fn run(
     let worker = Rc::new(Worker::new(shared, handle, engine, poller::Poller::new()?));
     worker.spawn_service("poller", poller::run(Rc::clone(&worker)));
     worker.spawn_service("linger", linger::run(Rc::clone(&worker)));
-    worker.spawn_service("wakes", broker_process::wakes::gather());
-    worker.spawn_service("schemas", enforce::follow_schemas(Rc::clone(&worker)));
-    worker.spawn_service("extensions", enforce::follow_extensions(Rc::clone(&worker)));
+    worker.spawn_service("wakes", broker_process::wake_batching::gather());
+    worker.spawn_service("schemas", policy_update::follow_schemas(Rc::clone(&worker)));
+    worker.spawn_service("extensions", policy_update::follow_extensions(Rc::clone(&worker)));
     worker.spawn_service("readers", readers::run(Rc::clone(&worker)));
     worker.spawn_service("streams", streams::run(Rc::clone(&worker)));
     worker.spawn_service("flush", flush::run(Rc::clone(&worker)));
     worker.spawn_service("timer", timer::run(Rc::clone(&worker)));
-    worker.spawn_service("revoked", revoked::run(Rc::clone(&worker)));
-    worker.spawn_service("handshakes", turns::run(Rc::clone(&worker)));
+    worker.spawn_service("revoked", revocation::run(Rc::clone(&worker)));
+    worker.spawn_service("handshakes", tls_scheduler::run(Rc::clone(&worker)));
     worker.spawn_outboxes();
     tokio::select! {
         biased;

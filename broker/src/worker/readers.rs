@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
-use broker_core::engine::Intake;
+use broker_core::engine::ReadState;
 use mio::Token;
 
 use super::socket::{Phase, ReadProgress, Socket};
@@ -25,7 +25,7 @@ const PASS_SOCKETS_MAX: usize = 512;
 
 /// Possibly readable connections, in wake-up order. Duplicates are harmless.
 #[derive(Debug, Default)]
-pub(super) struct Woken {
+pub(super) struct ReadyList {
     list: Mutex<List>,
 }
 
@@ -36,7 +36,7 @@ struct List {
     reader: Option<Waker>,
 }
 
-impl Woken {
+impl ReadyList {
     /// A waker that schedules a read of the connection.
     fn waker(self: &Arc<Self>, connection: Token) -> Waker {
         Waker::from(Arc::new(SocketWaker { connection, woken: Arc::clone(self) }))
@@ -65,7 +65,7 @@ impl Woken {
 /// Woken by an in-memory client that has data.
 struct SocketWaker {
     connection: Token,
-    woken: Arc<Woken>,
+    woken: Arc<ReadyList>,
 }
 
 impl Wake for SocketWaker {
@@ -176,7 +176,7 @@ pub(super) fn receive(worker: &Worker, socket: &Socket, bytes: &[u8]) {
     }
     socket.bytes_in.update(|sum| sum + bytes.len() as u64);
     match worker.engine.borrow_mut().receive(now, socket.connection, bytes) {
-        Intake::Open => {}
-        Intake::Paused => socket.pause(),
+        ReadState::Open => {}
+        ReadState::Paused => socket.pause(),
     }
 }

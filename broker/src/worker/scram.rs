@@ -13,7 +13,7 @@ use broker_policy::scram::{ClientFirst, ScramChallenge, ScramError};
 use data_encoding::HEXLOWER;
 use ring::rand::SecureRandom as _;
 
-use super::refused::QUOTA_USED;
+use super::rejections::QUOTA_USED;
 use super::state::Worker;
 
 /// Random bytes of the broker's part of the nonce.

@@ -11,11 +11,11 @@ use broker_core::types::ConnectionId;
 use mio::Token;
 use tokio::task::JoinHandle;
 
-use super::outside_topics::Questions;
+use super::external_acl::Questions;
 use super::scram::Exchange;
 use super::transport::{Side, Transport};
 use broker_cluster::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
-use broker_tls::OutsideCertificate;
+use broker_tls::ExternalCertificate;
 
 /// The connection's lifecycle phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub(super) struct Socket {
     pub(super) awaits_room: Cell<bool>,
     pub(super) place: ConnectionPermit,
     /// A certificate from an identity provider's CA, kept from the handshake until CONNECT.
-    pub(super) certificate: Cell<Option<Box<OutsideCertificate>>>,
+    pub(super) certificate: Cell<Option<Box<ExternalCertificate>>>,
     login: OnceCell<Box<Login>>,
     /// Bytes of MQTT packets from the client.
     pub(super) bytes_in: Cell<u64>,

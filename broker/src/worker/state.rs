@@ -12,19 +12,19 @@ use broker_core::types::{ConnectionId, Millis};
 use mio::Token;
 
 use super::WorkerShared;
-use super::authentication::Proofs;
-use super::drain::Pace;
-use super::enforce::Enforcing;
+use super::authentication::AuthMethods;
+use super::drain::DrainRate;
 use super::extension_login::ExtensionLogins;
 use super::linger::Lingering;
 use super::outbox::Outbox;
+use super::policy_update::Enforcing;
 use super::poller::Poller;
-use super::readers::Woken;
+use super::readers::ReadyList;
 use super::signal::Signal;
 use super::socket::{Phase, Scratch, Socket};
 use super::tasks::Failure;
 use super::timer::Timer;
-use super::turns::Handshakes;
+use super::tls_scheduler::Handshakes;
 use broker_cluster::threads::{
     InterestUpdateId, ListenerId, ToHub, ToWorker, WorkerHandle, WorkerId,
 };
@@ -36,12 +36,12 @@ pub(super) struct Worker {
     pub(super) engine: RefCell<Engine>,
     pub(super) scratch: RefCell<Scratch>,
     /// By listener.
-    pub(super) proofs: RefCell<Vec<Proofs>>,
+    pub(super) proofs: RefCell<Vec<AuthMethods>>,
     pub(super) handshakes: Handshakes,
     /// Requests a flush at the end of the iteration.
     pub(super) flush: Signal,
     pub(super) timer: Timer,
-    pub(super) pace: Pace,
+    pub(super) pace: DrainRate,
     pub(super) enforcing: Enforcing,
     pub(super) extension_logins: ExtensionLogins,
     /// The scan for revoked certificates, and the version of the registry that started it.
@@ -55,7 +55,7 @@ pub(super) struct Worker {
     pub(super) poller: Poller,
     pub(super) lingering: Lingering,
     /// Sockets to be read.
-    pub(super) woken: Arc<Woken>,
+    pub(super) woken: Arc<ReadyList>,
     sockets: RefCell<Sockets>,
     /// The reading task, while it waits for the outboxes to empty.
     held_back: RefCell<Option<Waker>>,
@@ -91,7 +91,7 @@ impl Worker {
             .map(|other| (other.id != handle.id).then(|| Outbox::new(other.inbox.clone())))
             .collect();
         Self {
-            proofs: RefCell::new(shared.listeners.iter().map(Proofs::of).collect()),
+            proofs: RefCell::new(shared.listeners.iter().map(AuthMethods::of).collect()),
             hub: Outbox::new(shared.hub.clone()),
             workers,
             handle,
@@ -101,7 +101,7 @@ impl Worker {
             handshakes: Handshakes::default(),
             flush: Signal::default(),
             timer: Timer::default(),
-            pace: Pace::default(),
+            pace: DrainRate::default(),
             enforcing: Enforcing::default(),
             extension_logins: ExtensionLogins::default(),
             revocation_scan: Cell::default(),

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::signal::Signal;
 use super::socket::Socket;
 use super::state::Worker;
-use broker_process::vital::panic_message;
+use broker_process::critical::panic_message;
 
 /// The worker's fatal error.
 #[derive(Debug, Default)]

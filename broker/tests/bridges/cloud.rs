@@ -2,8 +2,8 @@
 
 use super::cloud_server::{Cloud, Service};
 use super::rig::*;
-use crate::support::alone::Alone;
 use crate::support::eventually;
+use crate::support::standalone::Standalone;
 
 #[test]
 fn aws_takes_a_signature_or_a_certificate_and_never_sees_a_breach_of_its_limits() {
@@ -35,7 +35,7 @@ fn aws_takes_a_signature_or_a_certificate_and_never_sees_a_breach_of_its_limits(
 
 #[test]
 fn azure_gets_new_tokens_from_a_changed_key_and_topics_as_properties() {
-    let (cloud, mut near) = (Cloud::start(Service::Azure), Alone::new(""));
+    let (cloud, mut near) = (Cloud::start(Service::Azure), Standalone::new(""));
     cloud.pki.write("key", b"d3Jvbmc=\n");
     let topics = "{filter = 'up/#', qos = 2}, {direction = 'in', filter = '#', \
                   local_prefix = 'down/', remote_prefix = 'devices/plant/messages/devicebound/'}";

@@ -5,20 +5,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_admin_api::IntegrationState::Running;
-use broker_pipeline::BridgeRecord;
+use broker_integration_spec::BridgeRecord;
 use broker_policy::Record;
 use mqtt_client::QoS;
 use serde_json::json;
 use test_servers::Proxy;
 
 use super::rig::*;
-use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
 use crate::support::durable::{Publisher, Role, Subscriber, check_complete, until_received};
 use crate::support::eventually;
 use crate::support::metrics::number;
 use crate::support::node::policy;
+use crate::support::standalone::Standalone;
 
 /// The messages of one step of a test. An unlimited publisher would outrun QoS 2.
 const BURST: u64 = 300;
@@ -83,10 +83,10 @@ impl Flow {
     }
 }
 
-fn pair(version: &str, qos: u8) -> ([Alone; 2], Proxy, [Flow; 2]) {
-    let mut far = Alone::new("");
+fn pair(version: &str, qos: u8) -> ([Standalone; 2], Proxy, [Flow; 2]) {
+    let mut far = Standalone::new("");
     far.start();
-    let (link, mut near) = (Proxy::start(&far.address.to_string()), Alone::new(""));
+    let (link, mut near) = (Proxy::start(&far.address.to_string()), Standalone::new(""));
     start_with_bridge(
         &mut near,
         TOPICS,
@@ -189,7 +189,7 @@ fn another_broker_of_the_cluster_takes_the_bridge_over() {
 #[test]
 fn the_queue_drains_on_a_full_disk_while_incoming_messages_wait() {
     let Some(far) = real_mosquitto("") else { return };
-    let (link, mut near) = (Proxy::start(&far.address.to_string()), Alone::new(""));
+    let (link, mut near) = (Proxy::start(&far.address.to_string()), Standalone::new(""));
     let Some(disk) = SmallDisk::mount(&near.path("data")) else { return };
     let remote = format!("address = 'mqtt://{}'\ninflight_max = 1", link.address());
     start_with_bridge(&mut near, TOPICS, &remote);

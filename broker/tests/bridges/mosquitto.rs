@@ -11,8 +11,8 @@ use test_servers::Pki;
 use test_servers::Proxy;
 
 use super::rig::*;
-use crate::support::alone::Alone;
 use crate::support::mosquitto::Mosquitto;
+use crate::support::standalone::Standalone;
 
 const BOTH: &str =
     "{direction = 'both', filter = '#', qos = 2, local_prefix = 'here/', remote_prefix = 'there/'}";
@@ -79,7 +79,7 @@ fn a_message_that_returns_under_another_local_topic_is_delivered() {
 #[test]
 fn mosquitto_connects_as_a_bridge() {
     for version in ["mqttv311", "mqttv50"] {
-        let mut there = Alone::new("");
+        let mut there = Standalone::new("");
         there.start();
         // Mosquitto publishes before its SUBACK, and a new subscription finds retained messages of
         // its own client too. It subscribes to `ready` last, so that message ends the race.
@@ -247,7 +247,7 @@ fn tls_checks_the_name_of_the_host() {
     let near = bridged(BOTH, &format!("address = 'mqtts://127.0.0.1:{port}'\nca_dir = '{files}'"));
     crosses_once_each_way(near.address, far.address);
 
-    let mut misled = Alone::new("");
+    let mut misled = Standalone::new("");
     let remote = format!("address = 'mqtts://127.0.0.2:{port}'\ntls.ca_file = '{files}/root.crt'");
     start_with_bridge(&mut misled, BOTH, &remote);
     misled.log("not valid for name");
@@ -276,7 +276,7 @@ fn an_appliance_is_trusted_by_its_own_certificate_and_takes_one_of_version_1() {
         (remote("verify_full", "own"), "but for appliance"),
         (remote("verify_ca", "ca"), "the certificate itself if it is self-signed"),
     ] {
-        let mut misled = Alone::new("");
+        let mut misled = Standalone::new("");
         start_with_bridge(&mut misled, BOTH, &remote);
         misled.log(advice);
     }

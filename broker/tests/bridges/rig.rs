@@ -9,9 +9,9 @@ use mqtt_client::{
 };
 use test_kit::Launcher;
 
-use crate::support::alone::Alone;
 use crate::support::client::connect_tcp;
 use crate::support::eventually;
+use crate::support::standalone::Standalone;
 
 /// Starts the real Mosquitto with these lines after its first listener, if it is installed.
 pub(crate) fn real_mosquitto(lines: &str) -> Option<Launcher> {
@@ -26,7 +26,7 @@ pub(crate) fn real_mosquitto(lines: &str) -> Option<Launcher> {
 }
 
 /// Gives a broker the bridge `link`, and starts it. `remote` has keys of `[bridge.remote]`.
-pub(crate) fn start_with_bridge(broker: &mut Alone, topics: &str, remote: &str) {
+pub(crate) fn start_with_bridge(broker: &mut Standalone, topics: &str, remote: &str) {
     let bridge = format!(
         "[[bridge]]\nname = 'link'\nnotification_topic = 'state'\ntopics = [{topics}]\n\
          [bridge.remote]\nclient_id = 'plant'\nreconnect_min_milliseconds = 20\n\
@@ -37,8 +37,8 @@ pub(crate) fn start_with_bridge(broker: &mut Alone, topics: &str, remote: &str) 
 }
 
 /// A broker whose bridge is connected.
-pub(crate) fn bridged(topics: &str, remote: &str) -> Alone {
-    let mut broker = Alone::new("");
+pub(crate) fn bridged(topics: &str, remote: &str) -> Standalone {
+    let mut broker = Standalone::new("");
     start_with_bridge(&mut broker, topics, remote);
     until_state(broker.address, "state", "1");
     broker

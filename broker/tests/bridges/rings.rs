@@ -1,11 +1,11 @@
 //! Three brokers, each with a bridge to the next.
 
 use super::rig::*;
-use crate::support::alone::Alone;
+use crate::support::standalone::Standalone;
 
 /// How often each broker's subscriber gets a message that is published on the first.
 fn copies(direction: &str, version: &str) -> [usize; 3] {
-    let mut ring = [(); 3].map(|()| Alone::new(""));
+    let mut ring = [(); 3].map(|()| Standalone::new(""));
     for at in 0..3 {
         let remote =
             format!("address = 'mqtt://{}'\nprotocol = '{version}'", ring[(at + 1) % 3].address);
@@ -51,7 +51,7 @@ fn a_ring_of_mqtt_3_ends_after_some_rounds() {
 #[test]
 fn a_loop_through_the_rules_of_two_brokers_ends_in_a_dead_letter() {
     let [mut near, mut far] = [("in", "out"), ("out", "in")].map(|(from, to)| {
-        let broker = Alone::new("");
+        let broker = Standalone::new("");
         let path = broker.path("broker.toml");
         let rule = format!(
             "[[rule]]\nname = 'turn'\nsql = 'SELECT int(payload) + 1 AS n FROM \"{from}\"'\n\

@@ -4,10 +4,10 @@ use mqtt_client::QoS;
 use test_servers::Proxy;
 
 use super::rig::*;
-use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::{Client, connect};
 use crate::support::mosquitto::Mosquitto;
+use crate::support::standalone::Standalone;
 
 #[test]
 fn hup_adds_a_bridge_whose_queue_outlives_a_wrong_address() {
@@ -38,7 +38,7 @@ fn hup_adds_a_bridge_whose_queue_outlives_a_wrong_address() {
 
 #[test]
 fn a_changed_password_file_needs_no_restart() {
-    let (far, mut near) = (Broker::founded(), Alone::new(""));
+    let (far, mut near) = (Broker::founded(), Standalone::new(""));
     let (address, file) = (far.process.listener("plain"), near.path("password"));
     std::fs::write(&file, "wrong\n").unwrap();
     let remote =

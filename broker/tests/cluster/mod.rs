@@ -2,10 +2,10 @@
 
 mod failover;
 mod faults;
+mod foreign_brokers;
 mod partition;
 mod placement;
 mod previous;
 mod routing;
 mod shared;
-mod strangers;
 mod wills;

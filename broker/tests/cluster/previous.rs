@@ -5,7 +5,7 @@ use std::path::Path;
 use broker_admin_api::path;
 use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
-use broker_policy::document::{DocumentForm, export};
+use broker_policy::dynsec_json::{DocumentForm, export};
 use broker_policy::{Policy, Record};
 use broker_records::Opaque;
 use mqtt_client::{Message, Options, QoS, Session};

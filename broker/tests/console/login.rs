@@ -9,10 +9,10 @@ use test_kit::free_address;
 use test_kit::http::{Http, HttpMessage, connect_tcp};
 use test_servers::Oidc;
 
-use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::mosquitto::Mosquitto;
 use crate::support::process::program;
+use crate::support::standalone::Standalone;
 use crate::support::{DEADLINE, eventually};
 
 const PASSWORD: &str = "twelve letters";
@@ -242,7 +242,7 @@ fn printed_link(command: &mut std::process::Command, at: SocketAddr) -> Value {
 #[test]
 fn a_broker_alone_prints_a_link_and_takes_changes_only_from_its_own_page() {
     let (at, beside) = (free_address(), free_address());
-    let mut alone = Alone::new(&format!("console.listen = '{at}'"));
+    let mut alone = Standalone::new(&format!("console.listen = '{at}'"));
     alone.start();
     let mut command = program();
     command.args(["console-link", "--config"]).arg(alone.path("broker.toml"));

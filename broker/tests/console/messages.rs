@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::path;
 use serde_json::{Value, json};
 
-use crate::rules::single::Single;
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::client::{self, Client, PUBACK};
 use crate::support::eventually;

@@ -1,11 +1,11 @@
 //! The routes of the console, against real brokers.
 
+mod access_control;
 pub(crate) mod clients;
 mod listener;
 mod login;
 mod messages;
 mod overview;
-mod rights;
 mod streams;
 mod timeline;
 mod trace;

@@ -4,7 +4,7 @@ use broker_admin_api::{Gathered, Health, MetricsHistory, Overview, ProblemSubjec
 use serde_json::json;
 use test_kit::eventually;
 
-use super::rights::Lone;
+use super::access_control::Lone;
 use crate::support::broker::Broker;
 use crate::support::client::{PUBACK, publish_qos1};
 

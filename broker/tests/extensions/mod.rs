@@ -7,7 +7,7 @@ mod deliver;
 mod examples;
 mod hooks;
 mod http;
-mod life;
+mod lifecycle;
 mod logins;
 mod peer;
 mod services;
@@ -21,7 +21,7 @@ use std::ops::{Deref, DerefMut};
 use broker_admin_api::IntegrationState::Running;
 use broker_admin_api::{ExtensionDetail, ExtensionSummary, Gathered, path};
 use broker_config::ExtensionSpec;
-use broker_extension::{ExtensionRecord, ModuleFacts};
+use broker_extension::{ExtensionRecord, ModuleMetadata};
 use broker_policy::{Policy, Record};
 use broker_records::{Opaque, RecordKey};
 use mqtt_client::{Options, ProtocolVersion};
@@ -31,7 +31,7 @@ use test_kit::http::HttpMessage;
 
 use self::peer::Peer;
 use crate::console::ask;
-use crate::rules::single::Single;
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::{DEADLINE, eventually};
 
@@ -169,7 +169,7 @@ fn relay(name: &str, from: &str, to: &str) -> String {
 }
 
 fn digest(module: &[u8]) -> String {
-    ModuleFacts::of(module, Vec::new()).sha256
+    ModuleMetadata::of(module, Vec::new()).sha256
 }
 
 fn until_met(
@@ -196,7 +196,7 @@ fn until_in_cluster(
 /// The records of an extension, as the operator makes them. `keys` are those of its table.
 pub(crate) fn records(name: &str, module: &[u8], hooks: &[&str], keys: &str) -> Vec<Record> {
     let spec: ExtensionSpec = toml::from_str(&table_keys(name, keys)).unwrap();
-    let facts = ModuleFacts::of(module, hooks.iter().map(|&hook| hook.to_owned()).collect());
+    let facts = ModuleMetadata::of(module, hooks.iter().map(|&hook| hook.to_owned()).collect());
     let mut all = facts.pieces(module).unwrap();
     all.push(Opaque::of(&ExtensionRecord::new(&spec, facts)).unwrap());
     all.into_iter().map(Record::Other).collect()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{BanChanged, path};
-use broker_config::{JwtSource, RawConfig, RawSource};
+use broker_config::{JwtSource, RawConfig, RawProvider};
 use broker_policy::{Acl, AclType, ClientIdPattern, Policy, Record, Role};
 use broker_revocation::{Reason, Revocation, RevokeRequest, Revoked};
 use operator_pki::LeafRequest;
@@ -118,7 +118,8 @@ fn certificates_and_tokens_log_in_and_revocations_and_bans_hold() {
     const SECRET: &str = "a shared secret of more than 32 bytes";
     let change = |raw: &mut RawConfig| {
         let jwt = Some(JwtSource { secret: Some(SECRET.into()), ..JwtSource::default() });
-        raw.authentication = vec![RawSource { name: "staff".into(), jwt, ..RawSource::default() }];
+        raw.authentication =
+            vec![RawProvider { name: "staff".into(), jwt, ..RawProvider::default() }];
         raw.listeners[2].proxy_protocol = true;
     };
     let Some(brokers) = brokers(1, change) else { return };

@@ -1,9 +1,9 @@
 //! HTTP publishing tests with curl, and raw sockets for requests that curl cannot send.
 
-mod alone;
 mod bad_input;
 mod cluster;
 mod logins;
+mod standalone;
 
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -17,7 +17,7 @@ use serde_json::Value;
 use test_kit::free_address;
 use test_kit::http::HttpMessage;
 
-use crate::rules::single::Single;
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::client::{Client, PUBLISH, connect_tcp, packet};
 use crate::support::eventually;

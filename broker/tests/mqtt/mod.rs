@@ -3,9 +3,9 @@
 mod bad_clients;
 mod features;
 mod limits;
-mod moving_sessions;
 mod overload;
 mod proxy;
+mod session_handover;
 mod stall;
 mod transports;
 mod worker;

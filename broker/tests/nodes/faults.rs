@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker_cluster::meta::{MetaGroup, MetaPhase, MetaRole, MetaTiming};
+use broker_cluster::raft::{RaftGroup, RaftPhase, RaftRole, RaftTiming};
 use broker_core::types::Millis;
 use test_kit::soon;
 
-use super::meta::{propose, three};
 use super::node::{Cluster, Node};
+use super::raft::{propose, three};
 use super::retained::{payload_of, retain};
 
 /// Last acknowledged value of each topic.
@@ -17,7 +17,7 @@ type Acknowledged = Arc<Mutex<BTreeMap<String, u64>>>;
 
 /// Writes 1, 2, 3 and so on to a topic, each once the one before is acknowledged; a value whose
 /// outcome is unknown is passed over. Ends with the node.
-async fn write(meta: MetaGroup, topic: String, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
+async fn write(meta: RaftGroup, topic: String, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
     let mut value = acknowledged.lock().unwrap().get(&topic).copied().unwrap_or(0);
     while !stop.load(Ordering::Relaxed) {
         // Leaves room for those of unknown outcome.
@@ -37,13 +37,13 @@ fn value_of(node: &Node, topic: &str) -> u64 {
 }
 
 fn is_leader(node: &Node) -> bool {
-    node.meta.status().role == MetaRole::Leader
+    node.meta.status().role == RaftRole::Leader
 }
 
 #[tokio::test]
 async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed() {
     // Often enough that snapshots, purges and restarts meet.
-    let timing = MetaTiming { snapshot_entries: 50, kept_entries: 10, ..MetaTiming::default() };
+    let timing = RaftTiming { snapshot_entries: 50, kept_entries: 10, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(3, timing);
     let mut nodes: Vec<Option<Node>> = three(&cluster).await.into_iter().map(Some).collect();
     let acknowledged = Acknowledged::default();
@@ -73,7 +73,7 @@ async fn what_was_acknowledged_is_neither_lost_nor_undone_while_nodes_are_killed
         })
         .await;
         let node = cluster.start(victim).await;
-        node.wait_for("serving", |s| s.phase == MetaPhase::Serving).await;
+        node.wait_for("serving", |s| s.phase == RaftPhase::Serving).await;
         start_writers(&node, &mut writers);
         nodes[victim] = Some(node);
     }

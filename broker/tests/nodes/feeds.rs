@@ -1,15 +1,15 @@
 //! Integration queues (feeds) across cluster nodes.
 
-use broker_cluster::Speaks;
+use broker_cluster::SupportedVersions;
 use broker_cluster::feeds::{Feeds, Member};
 use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Command;
-use broker_core::feed::{Accepted, FeedError, FeedMember, FeedSpec, Publication, Stamp};
+use broker_core::feed::{FeedError, FeedMember, FeedSpec, Publication, PublishOutcome, Stamp};
 use broker_core::types::Millis;
 use test_kit::soon;
 
-use super::meta::{found, propose, three};
 use super::node::{Cluster, DEADLINE, Node};
+use super::raft::{found, propose, three};
 use super::retained::retain;
 
 fn bridge() -> Vec<FeedSpec> {
@@ -66,7 +66,10 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
     let unacknowledged = next(&second).await;
     assert!(!accepted.is_finished());
     soon("the answer waits for a worker", || !events.take().routed.is_empty()).await;
-    assert_eq!(accepted.await.unwrap().unwrap(), [Accepted::Yes, Accepted::Invalid, Accepted::Yes]);
+    assert_eq!(
+        accepted.await.unwrap().unwrap(),
+        [PublishOutcome::Yes, PublishOutcome::Invalid, PublishOutcome::Yes]
+    );
     assert_eq!(unacknowledged.1, "t/1");
     b.kill().await;
     assert_eq!(next(&third).await, unacknowledged);
@@ -80,8 +83,12 @@ async fn an_ordered_feed_starts_with_retained_messages_and_moves_when_a_broker_l
 #[tokio::test]
 async fn nothing_is_written_below_feature_level_5() {
     let cluster = Cluster::new(1);
-    let node =
-        cluster.start_speaking(0, Speaks { feature_level_max: 4, ..Speaks::default() }).await;
+    let node = cluster
+        .start_speaking(
+            0,
+            SupportedVersions { feature_level_max: 4, ..SupportedVersions::default() },
+        )
+        .await;
     found(&node).await;
     let feeds = feeds_at(4, &node).await;
     assert_eq!(feeds.declare(1, Vec::new()).await, Ok(()));
@@ -90,7 +97,7 @@ async fn nothing_is_written_below_feature_level_5() {
 }
 
 async fn alone(cluster: &Cluster) -> (Node, Feeds) {
-    let node = cluster.start_speaking(0, Speaks::default()).await;
+    let node = cluster.start_speaking(0, SupportedVersions::default()).await;
     found(&node).await;
     let feeds = feeds_at(5, &node).await;
     feeds.declare(1, bridge()).await.unwrap();

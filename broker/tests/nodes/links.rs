@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use broker_cluster::{
     Discovery, FRAME_BODY_BYTES_MAX, LinkError, LinkEvent, LinkTiming, Links, LinksConfig, NodeId,
-    PeerHandler, Replier, Speaks,
+    PeerHandler, Replier, SupportedVersions,
 };
 use broker_tls::PeerTls;
 use bytes::Bytes;
@@ -60,11 +60,11 @@ pub(crate) struct End {
 }
 
 pub(crate) async fn end(tls: PeerTls, node: u64, name: &str, peer: Option<SocketAddr>) -> End {
-    end_that_speaks(Speaks::default(), tls, node, name, peer).await
+    end_that_speaks(SupportedVersions::default(), tls, node, name, peer).await
 }
 
 pub(crate) async fn end_that_speaks(
-    speaks: Speaks,
+    speaks: SupportedVersions,
     tls: PeerTls,
     node: u64,
     name: &str,

@@ -1,5 +1,6 @@
 //! Nodes of a cluster within one process: real links over TLS on loopback, real disks.
 
+mod bad_peers;
 mod certificates;
 mod discovery;
 mod discovery_api_server;
@@ -8,10 +9,9 @@ mod discovery_srv;
 mod faults;
 mod feeds;
 mod links;
-mod meta;
 mod node;
+mod raft;
 mod records;
 mod retained;
 mod storage;
-mod strangers;
 mod versions;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use broker_cluster::meta::{COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaStatus, MetaTiming};
 use broker_cluster::node_identity::Identity;
+use broker_cluster::raft::{COMMAND_BYTES_MAX, GroupStatus, RaftConfig, RaftGroup, RaftTiming};
 use broker_cluster::storage::DataDirectory;
 use broker_cluster::threads::Clock;
-use broker_cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, Speaks};
+use broker_cluster::{Discovery, LinkTiming, Links, LinksConfig, NodeId, SupportedVersions};
 use broker_core::cluster_state::RetainedLimits;
 use broker_core::state::SessionLimits;
 use broker_tls::PeerTls;
@@ -26,9 +26,9 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// For a test that counts on who leads. The nodes share the test's thread, and a busy
 /// machine must not cost the leader its place.
-pub(crate) fn steady() -> MetaTiming {
+pub(crate) fn steady() -> RaftTiming {
     let (election_min, election_max) = (Duration::from_secs(4), Duration::from_secs(6));
-    MetaTiming { election_min, election_max, ..MetaTiming::default() }
+    RaftTiming { election_min, election_max, ..RaftTiming::default() }
 }
 
 /// Addresses, disks and certificates of a cluster whose nodes come and go.
@@ -36,15 +36,15 @@ pub(crate) struct Cluster {
     pub(crate) ca: PeerCa,
     pub(crate) addresses: Vec<SocketAddr>,
     disks: tempfile::TempDir,
-    timing: MetaTiming,
+    timing: RaftTiming,
 }
 
 impl Cluster {
     pub(crate) fn new(size: usize) -> Self {
-        Self::with_timing(size, MetaTiming::default())
+        Self::with_timing(size, RaftTiming::default())
     }
 
-    pub(crate) fn with_timing(size: usize, timing: MetaTiming) -> Self {
+    pub(crate) fn with_timing(size: usize, timing: RaftTiming) -> Self {
         let addresses = (0..size).map(|_| test_kit::free_address()).collect();
         Self { ca: PeerCa::new(), addresses, disks: tempfile::tempdir().unwrap(), timing }
     }
@@ -70,11 +70,11 @@ impl Cluster {
         name: &str,
         tls: PeerTls,
     ) -> Node {
-        self.start_with(ordinal, cluster_id, name, tls, Speaks::default()).await
+        self.start_with(ordinal, cluster_id, name, tls, SupportedVersions::default()).await
     }
 
     /// A node of another version, as far as its peers can tell.
-    pub(crate) async fn start_speaking(&self, ordinal: usize, speaks: Speaks) -> Node {
+    pub(crate) async fn start_speaking(&self, ordinal: usize, speaks: SupportedVersions) -> Node {
         let name = format!("fleet-{ordinal}");
         let tls = self.ca.tls(CLUSTER_ID, &name);
         self.start_with(ordinal, CLUSTER_ID, &name, tls, speaks).await
@@ -86,7 +86,7 @@ impl Cluster {
         cluster_id: &str,
         name: &str,
         tls: PeerTls,
-        speaks: Speaks,
+        speaks: SupportedVersions,
     ) -> Node {
         let listener = bind(self.addresses[ordinal]).await;
         let config = LinksConfig {
@@ -116,7 +116,7 @@ async fn bind(address: SocketAddr) -> tokio::net::TcpListener {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) links: Links,
-    pub(crate) meta: MetaGroup,
+    pub(crate) meta: RaftGroup,
     _directory: Arc<DataDirectory>,
 }
 
@@ -125,7 +125,7 @@ impl Node {
         path: &Path,
         listener: tokio::net::TcpListener,
         mut config: LinksConfig,
-        timing: MetaTiming,
+        timing: RaftTiming,
         tls: PeerTls,
     ) -> Self {
         // A process that another test starts holds the lock of the node before until its exec.
@@ -133,7 +133,7 @@ impl Node {
         let directory = crate::support::eventually("the data directory opens", open);
         let identity = Identity::open(&directory, &config.cluster_id, &config.name).unwrap();
         config.node_id = identity.node_id;
-        let meta_config = MetaConfig {
+        let meta_config = RaftConfig {
             cluster_id: config.cluster_id.clone(),
             retained_limits: RetainedLimits::default(),
             session_limits: SessionLimits::default(),
@@ -145,7 +145,7 @@ impl Node {
         };
         let links = Links::new(config, Arc::new(ArcSwap::from_pointee(tls)));
         let meta =
-            MetaGroup::start(meta_config, links.clone(), &directory, Clock::start()).await.unwrap();
+            RaftGroup::start(meta_config, links.clone(), &directory, Clock::start()).await.unwrap();
         links.start(listener);
         Self { id: identity.node_id, links, meta, _directory: Arc::new(directory) }
     }
@@ -162,7 +162,7 @@ impl Node {
         self.meta.abandon().await;
     }
 
-    pub(crate) async fn wait_for(&self, what: &str, is_met: impl Fn(&MetaStatus) -> bool) {
+    pub(crate) async fn wait_for(&self, what: &str, is_met: impl Fn(&GroupStatus) -> bool) {
         if !self.meta.wait_for(DEADLINE, is_met).await {
             panic!("{}: not in time: {what}; status {:?}", self.links.name(), self.meta.status());
         }

@@ -1,7 +1,7 @@
 //! Record ownership on three nodes.
 
-use broker_cluster::Speaks;
-use broker_cluster::meta::{CheckedState, MetaTiming, ProposeError};
+use broker_cluster::SupportedVersions;
+use broker_cluster::raft::{CheckedState, ProposeError, RaftTiming};
 use broker_cluster::records::{Records, RecordsError, SyncError};
 use broker_policy::{
     Acl, AclType, Client, Edit, PasswordHash, Policy, Record, RecordKey, RecordSet, Role,
@@ -9,8 +9,8 @@ use broker_policy::{
 use broker_records::{Actor, Opaque, Owner, Provenance, Via};
 use test_kit::soon;
 
-use super::meta::{found, join};
 use super::node::{Cluster, Node, steady};
+use super::raft::{found, join};
 
 fn actor() -> Actor {
     Actor::new(Via::Control, "ann")
@@ -64,7 +64,7 @@ async fn writers_on_three_nodes_lose_no_update_and_a_node_without_a_quorum_reads
 
 #[tokio::test]
 async fn an_unknown_kind_survives_a_restart_a_new_member_and_a_backup() {
-    let timing = MetaTiming { snapshot_entries: 5, kept_entries: 0, ..MetaTiming::default() };
+    let timing = RaftTiming { snapshot_entries: 5, kept_entries: 0, ..RaftTiming::default() };
     let (cluster, elsewhere) = (Cluster::with_timing(2, timing), Cluster::new(1));
     let a = cluster.start(0).await;
     found(&a).await;
@@ -141,8 +141,12 @@ async fn an_edit_that_no_command_holds_is_committed_in_steps() {
 #[tokio::test]
 async fn below_level_4_nothing_is_written_that_an_older_broker_cannot_read() {
     let cluster = Cluster::new(1);
-    let node =
-        cluster.start_speaking(0, Speaks { feature_level_max: 3, ..Speaks::default() }).await;
+    let node = cluster
+        .start_speaking(
+            0,
+            SupportedVersions { feature_level_max: 3, ..SupportedVersions::default() },
+        )
+        .await;
     found(&node).await;
     let records = Records::new(node.meta.clone());
     let refused = put(&records, Owner::Dynsec, user("device")).await.unwrap_err();
@@ -164,7 +168,7 @@ async fn below_level_4_nothing_is_written_that_an_older_broker_cannot_read() {
 #[tokio::test]
 async fn the_first_records_of_a_new_cluster_are_in_the_trail() {
     let feature_interval = std::time::Duration::from_secs(3_600);
-    let cluster = Cluster::with_timing(1, MetaTiming { feature_interval, ..MetaTiming::default() });
+    let cluster = Cluster::with_timing(1, RaftTiming { feature_interval, ..RaftTiming::default() });
     let node = cluster.start(0).await;
     found(&node).await;
     let records = Records::new(node.meta.clone());
@@ -180,7 +184,10 @@ async fn below_level_8_no_writer_commits_a_rule_about_replay() {
     for level in [3, 7, 8] {
         let cluster = Cluster::new(1);
         let node = cluster
-            .start_speaking(0, Speaks { feature_level_max: level, ..Speaks::default() })
+            .start_speaking(
+                0,
+                SupportedVersions { feature_level_max: level, ..SupportedVersions::default() },
+            )
             .await;
         found(&node).await;
         soon("feature level", || *node.meta.feature_level().borrow() == level).await;

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use broker_cluster::meta::{MetaTiming, ProposeError};
+use broker_cluster::raft::{ProposeError, RaftTiming};
 use broker_core::cluster_state::{Command, Outcome};
 use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::retained::{RetainedChange, RetainedMessage, RetainedSource};
@@ -12,8 +12,8 @@ use broker_core::types::{Millis, QoS};
 use bytes::Bytes;
 use test_kit::soon;
 
-use super::meta::{found, join, propose, three};
 use super::node::{Cluster, DEADLINE, Node, steady};
+use super::raft::{found, join, propose, three};
 
 pub(crate) fn retain(topic: &str, payload: &[u8], expires_at: Millis) -> Command {
     let publish = Publish {
@@ -111,7 +111,7 @@ async fn many_messages_share_log_entries_and_the_last_of_a_topic_stays() {
 
 #[tokio::test]
 async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own() {
-    let timing = MetaTiming { snapshot_entries: 20, kept_entries: 2, ..MetaTiming::default() };
+    let timing = RaftTiming { snapshot_entries: 20, kept_entries: 2, ..RaftTiming::default() };
     let cluster = Cluster::with_timing(2, timing);
     let a = cluster.start(0).await;
     found(&a).await;
@@ -119,7 +119,7 @@ async fn a_new_node_gets_a_snapshot_in_parts_and_a_restarted_one_reads_its_own()
     for topic in 0..60 {
         propose(&a, retain(&format!("t/{topic}"), &payload, Millis::NEVER)).await;
     }
-    let has_purged = |status: &broker_cluster::meta::MetaStatus| status.purged_index > Some(20);
+    let has_purged = |status: &broker_cluster::raft::GroupStatus| status.purged_index > Some(20);
     a.wait_for("purge", has_purged).await;
     let b = cluster.start(1).await;
     join(&a, &b).await;
@@ -154,7 +154,7 @@ async fn a_follower_that_was_away_gets_more_log_than_fits_one_frame() {
 
 #[tokio::test]
 async fn expired_messages_give_their_room_back() {
-    let timing = MetaTiming { expiry_interval: Duration::from_millis(20), ..MetaTiming::default() };
+    let timing = RaftTiming { expiry_interval: Duration::from_millis(20), ..RaftTiming::default() };
     let cluster = Cluster::with_timing(1, timing);
     let a = cluster.start(0).await;
     found(&a).await;

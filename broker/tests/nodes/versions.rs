@@ -2,27 +2,27 @@
 
 use std::time::Duration;
 
-use broker_cluster::meta::{MembershipError, MetaTiming};
-use broker_cluster::{Links, NodeId, RefusalKind, Speaks};
+use broker_cluster::raft::{MembershipError, RaftTiming};
+use broker_cluster::{Links, NodeId, RefusalKind, SupportedVersions};
 use broker_core::cluster_state::FEATURE_LEVEL_MAX;
 use test_kit::soon;
 
 use super::certificates::PeerCa;
 use super::links::{ECHO, End, end, end_that_speaks};
-use super::meta::{add_user, found, join, leads};
 use super::node::{CLUSTER_ID, Cluster, Node, steady};
+use super::raft::{add_user, found, join, leads};
 
-fn wire(from: u16, to: u16) -> Speaks {
-    Speaks { wire: (from, to), ..Speaks::default() }
+fn wire(from: u16, to: u16) -> SupportedVersions {
+    SupportedVersions { wire: (from, to), ..SupportedVersions::default() }
 }
 
 /// Knows no feature level but the first.
-fn of_before() -> Speaks {
-    Speaks { wire: (1, 1), feature_level_max: 1, program: "0.0.9".to_owned() }
+fn of_before() -> SupportedVersions {
+    SupportedVersions { wire: (1, 1), feature_level_max: 1, program: "0.0.9".to_owned() }
 }
 
 /// A, which dials, and B.
-async fn pair(a: Speaks, b: Speaks) -> (End, End) {
+async fn pair(a: SupportedVersions, b: SupportedVersions) -> (End, End) {
     let ca = PeerCa::new();
     let b = end_that_speaks(b, ca.tls(CLUSTER_ID, "b"), 2, "b", None).await;
     let a = end_that_speaks(a, ca.tls(CLUSTER_ID, "a"), 1, "a", Some(b.address)).await;
@@ -52,8 +52,8 @@ pub(crate) async fn refused_by(links: &Links, kind: RefusalKind) -> String {
 
 #[tokio::test]
 async fn a_peer_without_a_version_in_common_is_refused_and_both_are_named() {
-    let theirs = Speaks { program: "9.9.9".to_owned(), ..wire(7, 9) };
-    let (a, b) = pair(theirs, Speaks::default()).await;
+    let theirs = SupportedVersions { program: "9.9.9".to_owned(), ..wire(7, 9) };
+    let (a, b) = pair(theirs, SupportedVersions::default()).await;
     let reason = refused_by(&b.links, RefusalKind::Version).await;
     for part in ["runs version 9.9.9 with link protocol 7 to 9", "1 to 2", "upgrade the older"] {
         assert!(reason.contains(part), "{reason}");
@@ -85,7 +85,7 @@ fn level(node: &Node) -> u16 {
 
 #[tokio::test]
 async fn the_feature_level_rises_once_every_member_knows_the_next_and_older_ones_stay_out() {
-    let timing = MetaTiming { feature_interval: Duration::from_millis(10), ..steady() };
+    let timing = RaftTiming { feature_interval: Duration::from_millis(10), ..steady() };
     let cluster = Cluster::with_timing(4, timing);
     let old = cluster.start_speaking(0, of_before()).await;
     let (first, second) = (cluster.start(1).await, cluster.start(2).await);

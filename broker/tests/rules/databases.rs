@@ -6,7 +6,7 @@ use broker_admin_api::path;
 use serde_json::json;
 use test_servers::{Kafka, MariaDb, PASSWORD, Postgres, Redis, USER};
 
-use super::single::Single;
+use super::fixture::Single;
 use super::{database, insert, republish, rule};
 
 const ALL: &str = r#"SELECT * FROM "in""#;

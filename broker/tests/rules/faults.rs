@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use broker_admin_api::IntegrationState::{Failed, Running, Standby};
 use broker_admin_api::{IntegrationStatus, path};
 use broker_config::{ActionSpec, RuleSpec, SinkAction, SinkSpec, SqlSink};
-use broker_pipeline::{RuleRecord, SinkRecord};
+use broker_integration_spec::{RuleRecord, SinkRecord};
 use broker_policy::{Policy, Record};
 use test_servers::{DATABASE, PASSWORD, Postgres, Proxy, USER};
 

@@ -1,15 +1,15 @@
 //! Rules in real broker processes, with real targets.
 
-mod alone;
-mod blame;
+mod backfill;
+mod crashes;
 mod databases;
-mod deaths;
-mod entries;
 mod faults;
-mod past;
+pub(crate) mod fixture;
+mod poison_message;
 mod schemas;
-pub(crate) mod single;
 mod sparkplug;
+mod standalone;
+mod validation;
 
 use test_servers::{DATABASE, PASSWORD, Server, USER};
 

@@ -3,7 +3,7 @@
 use broker_admin_api::{RuleTestResult, path};
 use serde_json::json;
 
-use super::single::Single;
+use super::fixture::Single;
 use super::{republish, rule};
 
 const SQL: &str = r#"SELECT schema_decode('reading', payload) AS r FROM "in""#;

@@ -1,9 +1,9 @@
 //! Schemas in real broker processes.
 
-mod alone;
 mod cluster;
-mod gate;
-mod trials;
+mod dry_run;
+mod standalone;
+mod validation;
 
 use crate::support::client::{Client, PUBACK, Packet, publish_qos1};
 

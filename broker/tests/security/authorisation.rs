@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use broker_admin_api::IntegrationState::Running;
 use broker_admin_api::path;
 use broker_config::{Protocol, RawConfig, RawListener};
-use broker_pipeline::StreamRecord;
+use broker_integration_spec::StreamRecord;
 use broker_policy::{Acl, AclType, PasswordHash, Policy, Record, Role};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Message, Options, PacketId, QoS, Session, request};

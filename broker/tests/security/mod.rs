@@ -3,7 +3,7 @@
 mod authorisation;
 mod certificate_expiry;
 mod enrolment;
-mod outside_logins;
+mod external_logins;
 mod revocation;
 mod revocation_lists;
 mod roles;

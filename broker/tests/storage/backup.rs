@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use broker_admin_api::{BrokerState, ErrorBody, Reason, Restored, Role, path};
 use broker_core::state::shard_of;
-use broker_pipeline::RuleRecord;
+use broker_integration_spec::RuleRecord;
 use broker_policy::{Policy, Record};
 use serde_json::{Value, json};
 use test_servers::Pki;

@@ -1,13 +1,13 @@
 //! Persistence of durable sessions on a stand-alone broker.
 
-use crate::support::alone::Alone;
 use crate::support::client::{Client, PUBLISH};
 use crate::support::eventually;
 use crate::support::metrics::number;
+use crate::support::standalone::Standalone;
 use mqtt_client::{Options, ProtocolVersion, Session};
 
 /// Connects a client whose session outlives the connection.
-fn connect(broker: &Alone, client_id: &str) -> Client {
+fn connect(broker: &Standalone, client_id: &str) -> Client {
     let mut client = Client::plain(broker.address);
     let options = Options::new(client_id).session(Session::Resumed { seconds: 3600 });
     let mut connect = Vec::new();
@@ -20,8 +20,9 @@ fn connect(broker: &Alone, client_id: &str) -> Client {
 #[test]
 fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
     let packet = 40 << 20;
-    let mut broker =
-        Alone::new(&format!("[mqtt]\npacket_bytes_max = {packet}\noutput_bytes_max = {packet}\n"));
+    let mut broker = Standalone::new(&format!(
+        "[mqtt]\npacket_bytes_max = {packet}\noutput_bytes_max = {packet}\n"
+    ));
     broker.start();
     let mut subscriber = connect(&broker, "s");
     subscriber.subscribe("t", 1);
@@ -50,7 +51,7 @@ fn the_largest_packet_that_is_permitted_is_kept_over_a_kill() {
 
 #[test]
 fn a_delayed_message_that_is_acknowledged_comes_after_a_kill() {
-    let mut broker = Alone::new("");
+    let mut broker = Standalone::new("");
     broker.start();
     let mut subscriber = connect(&broker, "s");
     subscriber.subscribe("t", 1);

@@ -4,16 +4,16 @@ use std::process::Command;
 
 use broker_admin_api::{Role, TransferRequest, path};
 
-use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::{CONNACK, Client, connect};
 use crate::support::disk::SmallDisk;
 use crate::support::eventually;
 use crate::support::metrics::number;
+use crate::support::standalone::Standalone;
 
 #[test]
 fn a_full_disk_refuses_what_must_be_kept_and_all_else_goes_on_until_there_is_room() {
-    let mut broker = Alone::new("");
+    let mut broker = Standalone::new("");
     let data = broker.path("data");
     let Some(disk) = SmallDisk::mount(&data) else { return };
     broker.start();

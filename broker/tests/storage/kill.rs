@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::support::alone::Alone;
 use crate::support::client::{
     Client, PUBACK, PUBLISH, connect, connect_with, delayed_will, publish_qos1,
 };
 use crate::support::durable::{Publisher, Subscriber, check_load};
 use crate::support::eventually;
 use crate::support::metrics::number;
+use crate::support::standalone::Standalone;
 use mqtt_client::{Message, Options, QoS, Session};
 
 /// Times that the broker is killed.
@@ -21,7 +21,7 @@ const BETWEEN_MAX: u64 = 100;
 
 #[test]
 fn a_broker_killed_a_hundred_times_under_load_loses_nothing_that_it_acknowledged() {
-    let mut broker = Alone::new("durability = \"local\"");
+    let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
     let (stop_subscriber, stop) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
     let subscriber = Subscriber::start(broker.role("subscriber", &stop_subscriber), "load/#");
@@ -50,7 +50,7 @@ fn a_broker_killed_a_hundred_times_under_load_loses_nothing_that_it_acknowledged
 
 #[test]
 fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
-    let mut broker = Alone::new("durability = \"local\"");
+    let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
     let stop = Arc::<AtomicBool>::default();
     let publisher = Publisher::start(broker.role("p", &stop), "t", 2);
@@ -80,7 +80,7 @@ fn what_is_damaged_on_the_disk_is_set_aside_and_the_broker_serves() {
 
 #[test]
 fn with_durability_memory_a_session_goes_with_the_process_and_the_log_stays_empty_of_it() {
-    let mut broker = Alone::new("durability = \"memory\"");
+    let mut broker = Standalone::new("durability = \"memory\"");
     broker.start();
     let stop = Arc::<AtomicBool>::default();
     let publisher = Publisher::start(broker.role("p", &stop), "t", 1);
@@ -109,7 +109,7 @@ fn connect_with_will(client_id: &str, expiry_seconds: u32, will: Option<(&str, u
 }
 
 /// A client that is let in, with whether its session was there.
-fn enter(broker: &Alone, connect: &[u8]) -> (Client, bool) {
+fn enter(broker: &Standalone, connect: &[u8]) -> (Client, bool) {
     eventually("it is let in", || {
         let mut client = Client::try_plain(broker.address).ok()?;
         client.try_send(connect).ok()?;
@@ -121,7 +121,7 @@ fn enter(broker: &Alone, connect: &[u8]) -> (Client, bool) {
 
 #[test]
 fn a_killed_broker_has_its_delayed_wills_its_retained_messages_and_its_expiring_sessions() {
-    let mut broker = Alone::new("durability = \"local\"");
+    let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
     let watch = || connect_with_will("watch", 3600, None);
     let (mut watcher, _) = enter(&broker, &watch());
@@ -170,7 +170,7 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
         [("identity.json", "rebuilt from the Raft log"), ("starts", "start counter")]
     {
         for damage in [&b"\xFF\0{"[..], b""] {
-            let mut broker = Alone::new("durability = \"local\"");
+            let mut broker = Standalone::new("durability = \"local\"");
             broker.start();
             let watch = connect_with_will("watch", 3600, None);
             let (mut watcher, _) = enter(&broker, &watch);
@@ -206,7 +206,7 @@ fn damaged_small_files_are_set_aside_and_nothing_else_is_lost() {
 
 #[test]
 fn a_damaged_identity_without_a_log_that_says_whose_it_is_begins_anew() {
-    let mut broker = Alone::new("durability = \"local\"");
+    let mut broker = Standalone::new("durability = \"local\"");
     broker.start();
     let (mut client, _) = enter(&broker, &connect_with_will("a", 3600, None));
     client.ping();

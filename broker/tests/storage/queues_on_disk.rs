@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 
-use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::{Client, PUBACK, connect, publish_qos1};
 use crate::support::eventually;
 use crate::support::metrics::number;
+use crate::support::standalone::Standalone;
 
 const SESSIONS: usize = 20;
 const MESSAGES: usize = 200;
 const BYTES: usize = 1000;
 
 /// A client whose session is kept, and has nothing that waits.
-fn returning(broker: &Alone, client_id: &str) -> Client {
+fn returning(broker: &Standalone, client_id: &str) -> Client {
     let mut client = broker.resume(client_id);
     client.ping();
     client
@@ -49,7 +49,7 @@ fn fetch(client: &mut Client, session: usize, messages: std::ops::Range<usize>) 
 #[test]
 fn messages_on_the_disk_come_in_order_and_survive_kill_9() {
     let cache = "[sessions]\ndurable_cache_bytes = 300000";
-    let mut broker = Alone::new(cache);
+    let mut broker = Standalone::new(cache);
     broker.start();
     for session in 0..SESSIONS {
         let mut client = returning(&broker, &format!("s-{session}"));
@@ -86,7 +86,7 @@ fn messages_on_the_disk_come_in_order_and_survive_kill_9() {
 
 #[test]
 fn a_broker_ends_when_a_message_on_its_disk_is_damaged_and_has_it_again_after_a_start() {
-    let mut broker = Alone::new("[sessions]\ndurable_cache_bytes = 1");
+    let mut broker = Standalone::new("[sessions]\ndurable_cache_bytes = 1");
     broker.start();
     let mut client = returning(&broker, "s-0");
     client.subscribe("t/0", 1);

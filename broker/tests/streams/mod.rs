@@ -1,8 +1,8 @@
 //! Streams in real broker processes.
 
+mod acl;
 mod groups;
 mod reader;
 mod replay;
 pub(crate) mod rig;
-mod rights;
 mod storage;

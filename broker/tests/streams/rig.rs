@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use anyhow::Result;
 use broker_admin_api::IntegrationState::Running;
-use broker_pipeline::StreamRecord;
+use broker_integration_spec::StreamRecord;
 use broker_policy::{Acl, AclType, Policy, Record};
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{
@@ -13,7 +13,7 @@ use mqtt_client::{
 };
 
 pub(crate) use super::reader::Reader;
-use crate::rules::single::Single;
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::client::connect_tcp;
 use crate::support::eventually;

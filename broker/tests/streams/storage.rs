@@ -8,7 +8,7 @@ use broker_admin_api::path;
 use serde_json::{Value, json};
 
 use super::rig::{Listening, ROOMY, Reader, add_streams, publish, single, table};
-use crate::rules::single::Single;
+use crate::rules::fixture::Single;
 use crate::support::broker::Broker;
 use crate::support::disk::SmallDisk;
 use crate::support::eventually;

@@ -1,6 +1,5 @@
 //! Shared test fixtures: an in-process node, a broker process and clients.
 
-pub(crate) mod alone;
 pub(crate) mod broker;
 pub(crate) mod client;
 pub(crate) mod clock;
@@ -13,6 +12,7 @@ pub(crate) mod mosquitto;
 pub(crate) mod node;
 pub(crate) mod process;
 pub(crate) mod revocation_server;
+pub(crate) mod standalone;
 
 pub(crate) use test_kit::{DEADLINE, eventually};
 

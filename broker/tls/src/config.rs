@@ -7,7 +7,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ServerConfig, SupportedProtocolVersion};
 
-use super::shown::Shown;
+use super::server_certs::ServerCerts;
 use super::tickets::{Audience, Ticketer};
 
 /// Session tickets per full handshake. A device needs only one to reconnect.
@@ -15,7 +15,7 @@ const TICKETS_PER_HANDSHAKE: usize = 1;
 
 /// The inputs of a server configuration.
 pub(super) struct ServerParts<'a> {
-    pub(super) shown: &'a Shown,
+    pub(super) shown: &'a ServerCerts,
     /// `None` if no client certificate is requested.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) audience: Audience,

@@ -4,20 +4,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_certificates::pem::{certificates, private_key};
-use broker_certificates::{Facts, Fault, certified_key, date, provider};
+use broker_certificates::{CertificateFields, ChainError, certified_key, date, provider};
 use broker_config::ClientCertificates;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::CertifiedKey;
 
-use super::authorities::Authorities;
-use super::checks::Checker;
-use super::clients::{Trusted, key_verifier};
+use super::ca_bundle::CaBundle;
+use super::ca_reload::TrustDefects;
+use super::client_auth::{ClientTrust, key_verifier};
 use super::crl::read_lists;
 use super::error::TlsError;
 use super::files::{FilesMark, read};
-use super::intake::Intake;
+use super::revocation_checks::RevocationChecker;
 use super::store::TlsStore;
 
 /// Builds the endpoint's configuration with the listeners' current certificate.
@@ -37,7 +37,7 @@ pub fn server_config(store: &TlsStore, is_tls13_only: bool) -> Option<Arc<Server
 }
 
 /// CAs whose client certificates are trusted.
-pub struct Anchors(Trusted, Intake);
+pub struct Anchors(ClientTrust, TrustDefects);
 
 impl Anchors {
     /// Reads a CA file and its CRLs. A CRL with a bad signature is an error, because it would lock
@@ -48,9 +48,9 @@ impl Anchors {
         store: &TlsStore,
         in_use: Option<&Self>,
     ) -> Result<Self, TlsError> {
-        let mut authorities = Authorities::default();
+        let mut authorities = CaBundle::default();
         authorities.add(ca_file)?;
-        let trusted = Trusted::listed(&authorities.certificates)
+        let trusted = ClientTrust::listed(&authorities.certificates)
             .map_err(|reason| TlsError::Anchor { path: ca_file.to_owned(), reason })?;
         let mut intake = authorities.intake();
         let lists = read_lists(crl_file, &mut intake)?;
@@ -59,7 +59,7 @@ impl Anchors {
             authorities.note_in(&store.surroundings.expiry);
             return Ok(Self(trusted, intake));
         };
-        let trial = Checker::of_factory(crl_file);
+        let trial = RevocationChecker::of_factory(crl_file);
         trial.trust(&authorities.certificates, &lists);
         let mut checks = trial.report(store.clock().unix()).into_iter();
         if let Some(reason) = checks.find_map(|check| check.failure) {
@@ -72,9 +72,9 @@ impl Anchors {
     }
 
     /// Trusts a single CA.
-    pub fn of(certificate: &CertificateDer<'static>) -> Result<Self, Fault> {
-        Trusted::strict(std::slice::from_ref(certificate))
-            .map(|trusted| Self(trusted, Intake::default()))
+    pub fn of(certificate: &CertificateDer<'static>) -> Result<Self, ChainError> {
+        ClientTrust::strict(std::slice::from_ref(certificate))
+            .map(|trusted| Self(trusted, TrustDefects::default()))
     }
 
     /// Whether a client's certificate, followed by its intermediates, is trusted at this Unix second.
@@ -100,7 +100,7 @@ pub fn note_dates(store: &TlsStore, path: &Path, certificates: &[CertificateDer<
 
 /// Why a certificate is invalid at this Unix second, as a phrase to append to its name.
 pub fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String> {
-    let facts = Facts::of(certificate)?;
+    let facts = CertificateFields::of(certificate)?;
     if facts.not_after < now {
         return Some(format!("expired at {}", date(facts.not_after)));
     }
@@ -109,7 +109,7 @@ pub fn out_of_date(certificate: &CertificateDer<'_>, now: i64) -> Option<String>
 
 /// Whether a certificate may sign others.
 pub fn is_authority(certificate: &CertificateDer<'_>) -> bool {
-    Facts::of(certificate).is_some_and(|facts| facts.is_authority())
+    CertificateFields::of(certificate).is_some_and(|facts| facts.is_authority())
 }
 
 /// A file metadata snapshot, for change detection.

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use broker_certificates::Fault;
-use broker_certificates::pem::Unusable;
+use broker_certificates::ChainError;
+use broker_certificates::pem::PemFileError;
 
 /// A set of TLS files can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ pub enum TlsError {
         /// The file.
         path: PathBuf,
         /// The defect of the offending anchor.
-        reason: Fault,
+        reason: ChainError,
     },
     /// The random source or the ticket cipher failed.
     #[error("cannot create the session ticket key: {reason}")]
@@ -77,8 +77,8 @@ pub enum TlsError {
     },
 }
 
-impl From<Unusable> for TlsError {
-    fn from(Unusable { path, what, reason }: Unusable) -> Self {
+impl From<PemFileError> for TlsError {
+    fn from(PemFileError { path, what, reason }: PemFileError) -> Self {
         Self::Pem { path, what, reason }
     }
 }

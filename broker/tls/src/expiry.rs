@@ -10,7 +10,7 @@ use std::sync::Mutex;
 
 use broker_certificates::expiry::{BUNDLE_MAX, threshold};
 use broker_certificates::name::subject_name;
-use broker_certificates::{Facts, date};
+use broker_certificates::{CertificateFields, date};
 use rustls::pki_types::CertificateDer;
 
 use broker_process::sync::lock;
@@ -25,7 +25,7 @@ pub(super) struct Expiry(Mutex<BTreeMap<PathBuf, Vec<Dated>>>);
 #[derive(Debug)]
 struct Dated {
     subject: String,
-    facts: Facts,
+    facts: CertificateFields,
     /// The last threshold that was logged.
     told: Option<i64>,
 }
@@ -33,7 +33,7 @@ struct Dated {
 impl Dated {
     /// The most recently crossed threshold.
     fn threshold(&self, now: i64) -> Option<i64> {
-        let Facts { not_before, not_after, .. } = self.facts;
+        let CertificateFields { not_before, not_after, .. } = self.facts;
         THRESHOLDS.into_iter().find(|days| now >= threshold(not_before, not_after, *days))
     }
 
@@ -75,7 +75,7 @@ impl Expiry {
     }
 
     /// Returns (file, certificate) pairs in a stable order.
-    pub(super) fn certificates(&self) -> Vec<(String, Facts)> {
+    pub(super) fn certificates(&self) -> Vec<(String, CertificateFields)> {
         let mut found = Vec::new();
         for (path, all) in lock(&self.0).iter() {
             found.extend(all.iter().map(|one| (path.display().to_string(), one.facts.clone())));
@@ -100,7 +100,7 @@ impl Expiry {
 fn that_count(certificates: &[CertificateDer<'_>]) -> Vec<Dated> {
     let dated = certificates.iter().filter_map(|der| {
         let subject = subject_name(der).unwrap_or_default().to_string();
-        Some(Dated { subject, facts: Facts::of(der)?, told: None })
+        Some(Dated { subject, facts: CertificateFields::of(der)?, told: None })
     });
     let mut all: Vec<Dated> = dated.collect();
     all.sort_by_key(|one| one.facts.not_after);

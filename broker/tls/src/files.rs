@@ -9,8 +9,8 @@ use broker_config::{ClusterTlsPaths, Config, TlsPaths};
 use zeroize::Zeroizing;
 
 use super::error::TlsError;
-use super::outside::OutsideFiles;
-use super::read::Serves;
+use super::external_ca::ExternalCaFiles;
+use super::load::BrokerMode;
 
 /// One broker's TLS file paths, with placeholders expanded.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ pub struct TlsFiles {
     /// Per-listener files, by listener index.
     pub(super) own: Vec<(u8, TlsPaths)>,
     /// Identity provider CA files.
-    pub(super) outside: Vec<OutsideFiles>,
+    pub(super) outside: Vec<ExternalCaFiles>,
     /// The CRL file for factory certificates, which enrolment reads itself.
     pub(super) factory_crl: Option<PathBuf>,
     /// Listener names, by index.
@@ -66,14 +66,14 @@ impl TlsFiles {
     pub fn with_sources(self, config: &Config) -> Self {
         let listener_names = config.listeners.iter().map(|one| one.name.to_string()).collect();
         let factory_crl = config.enrolment.as_ref().and_then(|it| it.factory_crl_file.clone());
-        Self { outside: OutsideFiles::of(config), factory_crl, listener_names, ..self }
+        Self { outside: ExternalCaFiles::of(config), factory_crl, listener_names, ..self }
     }
 
     /// Whether the files belong to a stand-alone broker or a cluster member.
-    pub(super) fn serves(&self) -> Serves<'_> {
+    pub(super) fn serves(&self) -> BrokerMode<'_> {
         match &self.cluster {
-            None => Serves::Alone,
-            Some(cluster) => Serves::Member { admin_ca: Some(&cluster.admin_ca) },
+            None => BrokerMode::Alone,
+            Some(cluster) => BrokerMode::Member { admin_ca: Some(&cluster.admin_ca) },
         }
     }
 

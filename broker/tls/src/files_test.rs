@@ -153,7 +153,7 @@ fn a_chain_is_completed_from_files_and_folders_without_the_root() {
     let shown = |certificate: &str, issuers: &[&str]| {
         let issuers = issuers.iter().map(|name| files.path(name)).collect();
         let paths = TlsPaths { server_issuers: issuers, ..files.paths(certificate, "server.key") };
-        let reading = super::shown::Reading::new(&paths, jiff::Timestamp::now().as_second());
+        let reading = super::server_certs::Loader::new(&paths, jiff::Timestamp::now().as_second());
         let pair = reading.pair(&paths.server_certificate, &paths.server_key, None).unwrap();
         pair.certified.cert.clone()
     };

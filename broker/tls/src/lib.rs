@@ -4,56 +4,56 @@
 //! configuration for each new connection. An inconsistent set of files is reported, and the
 //! previous set stays active. IO: files, and the network for revocation checks.
 
-mod authorities;
-mod checks;
-mod clients;
+mod ca_bundle;
+mod ca_reload;
+mod chain_validity;
+mod client_auth;
+mod client_hello;
+mod client_identity;
 mod clock;
 mod config;
+mod context;
 mod crl;
 pub mod enrolment;
 mod error;
 mod expiry;
+mod external_ca;
 mod files;
-mod hello;
-mod holder;
-mod intake;
+mod handshake_failure;
+mod load;
 mod ocsp;
-mod outside;
-mod own;
 mod peer;
-mod read;
-mod reader;
-mod refusal;
-mod resolver;
+mod per_listener;
+mod revocation_checks;
 pub mod revoked;
-mod shown;
-mod standing;
+mod server_certs;
+mod sni;
 mod store;
 mod summary;
-mod surroundings;
 mod tickets;
 mod watch;
+mod wire_reader;
 
 #[cfg(test)]
 mod files_test;
 #[cfg(test)]
-mod own_test;
+mod per_listener_test;
 #[cfg(test)]
 mod store_test;
 
 pub use broker_certificates::name::{client_name, common_name, subject_name};
-pub use checks::start as start_revocation_checks;
+pub use client_hello::{ClientHello, one_message_per_record};
+pub use client_identity::{username, valid_from};
 pub use clock::TlsClock;
 pub use error::TlsError;
+pub use external_ca::ExternalCertificate;
 pub use files::TlsFiles;
-pub use hello::{ClientHello, one_message_per_record};
-pub use holder::{username, valid_from};
+pub use handshake_failure::{FailedHandshake, NoDataReceived, tell as tell_refused};
+pub use load::ListenerTls;
 pub use ocsp::OcspCounts;
-pub use outside::OutsideCertificate;
 pub use peer::{CertificateNames, alert_received, certificate_names, refused_certificate};
 pub use peer::{PeerTls, PeerTlsError, peer_server_name};
-pub use read::ListenerTls;
-pub use refusal::{FailedHandshake, NothingCame, tell as tell_refused};
+pub use revocation_checks::start as start_revocation_checks;
 pub use store::TlsStore;
-pub use summary::{Glance, serial_digits, summary};
+pub use summary::{SearchFields, serial_digits, summary};
 pub use watch::{WATCH_INTERVAL, watch};

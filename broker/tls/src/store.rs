@@ -9,35 +9,35 @@ use broker_core::cluster_state::SharedSecret;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 
-use super::checks::Checker;
+use super::chain_validity::ChainValidity;
 use super::clock::{SystemClock, TlsClock};
+use super::context::TlsContext;
 use super::error::TlsError;
+use super::external_ca::{ExternalCa, Issuers};
 use super::files::{FilesMark, TlsFiles};
+use super::load::{ListenerTls, PeerSide, read_peer, read_server};
 use super::ocsp::OcspCounts;
-use super::outside::{Issuers, OutsideCa};
-use super::own::OwnTls;
 use super::peer::PeerTls;
-use super::read::{ListenerTls, PeerSide, read_peer, read_server};
+use super::per_listener::PerListenerTls;
+use super::revocation_checks::RevocationChecker;
 use super::revoked::Revoked;
-use super::shown::Shown;
-use super::standing::Standing;
-use super::surroundings::Surroundings;
+use super::server_certs::ServerCerts;
 use broker_process::sync::lock;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 
 /// The active TLS state, shared by all code that opens or accepts TLS connections.
 pub struct TlsStore {
     files: TlsFiles,
     listeners: ArcSwap<ListenerTls>,
     /// Listeners with their own files.
-    own: Vec<OwnTls>,
+    own: Vec<PerListenerTls>,
     /// Identity provider CAs, in configuration order.
-    outside: Vec<Arc<OutsideCa>>,
+    outside: Vec<Arc<ExternalCa>>,
     /// Revocation checks for enrolment's factory certificates.
-    pub(super) factory: Arc<Checker>,
+    pub(super) factory: Arc<RevocationChecker>,
     admin: ArcSwapOption<ServerConfig>,
     peer: Option<Arc<ArcSwap<PeerTls>>>,
-    pub(super) surroundings: Surroundings,
+    pub(super) surroundings: TlsContext,
     state: Mutex<State>,
 }
 
@@ -48,17 +48,17 @@ struct State {
     server_mark: FilesMark,
     peer_mark: FilesMark,
     /// `None` if no listener uses the shared TLS files.
-    shown: Option<Shown>,
+    shown: Option<ServerCerts>,
     /// The validity of the active peer certificate.
-    peer_standing: Option<Standing>,
+    peer_standing: Option<ChainValidity>,
     /// A rejected peer certificate, which may become acceptable later.
-    peer_refused: Option<Standing>,
+    peer_refused: Option<ChainValidity>,
 }
 
 impl State {
     /// Whether a previously rejected server certificate is now acceptable.
     fn is_server_due(&self) -> bool {
-        self.shown.as_ref().is_some_and(Shown::is_due)
+        self.shown.as_ref().is_some_and(ServerCerts::is_due)
     }
 
     fn is_peer_due(&self, now: i64) -> bool {
@@ -98,17 +98,19 @@ impl TlsStore {
         // Snapshot the metadata before reading, so that a concurrent change is not missed.
         let (server_mark, peer_mark) = (files.server_mark(), files.peer_mark());
         let is_alone = files.cluster.is_none();
-        let surroundings = Surroundings {
+        let surroundings = TlsContext {
             clock,
             is_alone,
             secret: Arc::default(),
             revoked: Arc::default(),
             expiry: Arc::default(),
         };
-        let outside = files.outside.iter().map(|one| OutsideCa::load(one.clone(), &surroundings));
+        let outside = files.outside.iter().map(|one| ExternalCa::load(one.clone(), &surroundings));
         let outside = outside.collect::<Result<Vec<_>, _>>()?;
-        let shown =
-            files.server.as_ref().map(|server| Shown::load(server, "tls".into(), &surroundings));
+        let shown = files
+            .server
+            .as_ref()
+            .map(|server| ServerCerts::load(server, "tls".into(), &surroundings));
         let (shown, server_error) = shown.transpose()?.unzip();
         let server = match files.server.as_ref().zip(shown.as_ref()) {
             None => None,
@@ -135,11 +137,11 @@ impl TlsStore {
         let server_error = server_error.flatten().map(|e| report("server", &e, surroundings.now()));
         let own = files.own.iter().cloned().map(|(number, paths)| {
             let name = files.listener_names.get(usize::from(number)).map_or("", String::as_str);
-            OwnTls::load(number, paths, name, &surroundings, &outside)
+            PerListenerTls::load(number, paths, name, &surroundings, &outside)
         });
         let own = own.collect::<Result<_, _>>()?;
         Ok(Self {
-            factory: Checker::of_factory(files.factory_crl.as_deref()),
+            factory: RevocationChecker::of_factory(files.factory_crl.as_deref()),
             files,
             own,
             outside,
@@ -181,7 +183,7 @@ impl TlsStore {
 
     fn in_use(&self, listener: u8) -> Arc<ListenerTls> {
         let own = self.own.iter().find(|own| own.listener == listener);
-        own.map_or_else(|| self.listeners(), OwnTls::in_use)
+        own.map_or_else(|| self.listeners(), PerListenerTls::in_use)
     }
 
     /// Finds the CAs that accept the chain of a completed handshake, including a resumed one.
@@ -247,7 +249,7 @@ impl TlsStore {
     pub fn status(&self) -> CertificateStatus {
         let state = self.state();
         let mut status = state.status.clone();
-        let own_error = || self.own.iter().find_map(OwnTls::error);
+        let own_error = || self.own.iter().find_map(PerListenerTls::error);
         let error = state.server_error.clone().or_else(|| state.peer_error.clone());
         let outside_error = || self.outside.iter().find_map(|authority| authority.error());
         status.last_reload_error = error.or_else(own_error).or_else(outside_error);
@@ -257,10 +259,10 @@ impl TlsStore {
     }
 
     /// The revocation checkers of all listeners, identity providers and enrolment.
-    pub(super) fn checkers(&self) -> Vec<Arc<Checker>> {
+    pub(super) fn checkers(&self) -> Vec<Arc<RevocationChecker>> {
         let shared = self.state().shown.as_ref().map(|shown| Arc::clone(&shown.checker));
         let outside = self.outside.iter().map(|authority| Arc::clone(&authority.checker));
-        let listeners = shared.into_iter().chain(self.own.iter().map(OwnTls::checker));
+        let listeners = shared.into_iter().chain(self.own.iter().map(PerListenerTls::checker));
         listeners.chain(outside).chain([Arc::clone(&self.factory)]).collect()
     }
 
@@ -303,7 +305,7 @@ impl TlsStore {
 
     /// Active (file, certificate) pairs. A general trust store contributes only its last to expire.
     #[must_use]
-    pub fn certificates(&self) -> Vec<(String, broker_certificates::Facts)> {
+    pub fn certificates(&self) -> Vec<(String, broker_certificates::CertificateFields)> {
         self.surroundings.expiry.certificates()
     }
 
@@ -323,7 +325,7 @@ impl TlsStore {
         let state = self.state();
         let outside = self.outside.iter().map(|authority| authority.look());
         let (own, are_new): (_, Vec<bool>) =
-            self.own.iter().map(OwnTls::look).chain(outside).unzip();
+            self.own.iter().map(PerListenerTls::look).chain(outside).unzip();
         let (server, peer) = (self.files.server_mark(), self.files.peer_mark());
         let is_new = server != state.server_mark || peer != state.peer_mark;
         let is_due = state.is_server_due() || state.is_peer_due(self.surroundings.now());
@@ -389,12 +391,12 @@ impl TlsStore {
 }
 
 /// At startup there is no previous certificate, so any readable one is accepted.
-fn load_peer(paths: &PeerTlsPaths, surroundings: &Surroundings) -> Result<PeerSide, TlsError> {
+fn load_peer(paths: &PeerTlsPaths, surroundings: &TlsContext) -> Result<PeerSide, TlsError> {
     read_peer(paths, surroundings).inspect(|peer| peer.note_in(paths, &surroundings.expiry))
 }
 
 pub(super) fn report(side: &'static str, error: &TlsError, at: i64) -> ReloadError {
-    let mut message = Chain(error).to_string();
+    let mut message = ErrorChain(error).to_string();
     if matches!(error, TlsError::Read { .. }) {
         message.push_str(": ensure that the file exists and the broker's user can read it");
     }

@@ -1,17 +1,17 @@
 //! Certificate summaries and search for the admin API. Pure.
 
 use broker_admin_api::CertificateSummary;
-use broker_certificates::Facts;
+use broker_certificates::CertificateFields;
 use broker_certificates::name::printable_der;
 use broker_revocation::{CertificateId, IssuerId, Serial};
 use x509_parser::asn1_rs::{Any, Class, FromDer as _};
 use x509_parser::certificate::Validity;
 
-use crate::revoked::Listed;
+use crate::revoked::RevokedSnapshot;
 
 /// Summarises a certificate, including whether it is revoked.
 #[must_use]
-pub fn summary(facts: &Facts, listed: &Listed) -> CertificateSummary {
+pub fn summary(facts: &CertificateFields, listed: &RevokedSnapshot) -> CertificateSummary {
     let issuer = IssuerId::of_name(&facts.issuer);
     CertificateSummary {
         subject: printable_der(&facts.subject),
@@ -31,7 +31,7 @@ fn hexadecimal(serial: &[u8]) -> String {
 /// The searchable fields of a certificate. Parsing is zero-copy, because a search scans the
 /// certificates of all connections.
 #[derive(Debug, Clone, Copy)]
-pub struct Glance<'a> {
+pub struct SearchFields<'a> {
     /// Expiry, in Unix seconds.
     pub not_after: i64,
     serial: &'a [u8],
@@ -39,7 +39,7 @@ pub struct Glance<'a> {
     names: [&'a [u8]; 2],
 }
 
-impl<'a> Glance<'a> {
+impl<'a> SearchFields<'a> {
     /// Reads the first fields of a certificate in DER. Source: RFC 5280 section 4.1.
     #[must_use]
     pub fn of(certificate: &'a [u8]) -> Option<Self> {
@@ -81,8 +81,8 @@ fn has_characters(name: &[u8], text: &str, width: usize) -> bool {
     parts.any(|part| part.chunks(width).map(number).eq(text.chars().map(u32::from)))
 }
 
-impl<'a> From<&'a Facts> for Glance<'a> {
-    fn from(facts: &'a Facts) -> Self {
+impl<'a> From<&'a CertificateFields> for SearchFields<'a> {
+    fn from(facts: &'a CertificateFields) -> Self {
         let names = [&facts.subject[..], &facts.issuer];
         Self { not_after: facts.not_after, serial: &facts.serial, names }
     }

@@ -13,7 +13,7 @@ use crate::brokers::{Admin, Brokers, until};
 use crate::load::check_puback;
 use crate::output::print_head;
 use crate::process::{binaries, runtime};
-use crate::returning::{self, Fleet, Settings};
+use crate::reconnect::{self, Fleet, Settings};
 use crate::target::{Target, Version};
 
 /// How long a request or an acknowledgement may take.
@@ -67,17 +67,17 @@ pub fn main(args: &ClientsArgs) -> Result<()> {
         let targets = vec![target.clone()];
         let mut fleet = Fleet::new(Settings { targets, pids, devices, at_once: AT_ONCE })?;
         fleet.leave_messages()?;
-        Rig { admin: &brokers.nodes[0].admin, target, devices }.measure(args)
+        Harness { admin: &brokers.nodes[0].admin, target, devices }.measure(args)
     })
 }
 
-struct Rig<'a> {
+struct Harness<'a> {
     admin: &'a Admin,
     target: Target,
     devices: usize,
 }
 
-impl Rig<'_> {
+impl Harness<'_> {
     fn measure(&self, args: &ClientsArgs) -> Result<()> {
         let absent = ClientQuery { connected: Some(false), ..ClientQuery::default() };
         until("all devices are offline", || {
@@ -162,7 +162,7 @@ impl Rig<'_> {
         let (mut connection, _) = self.target.connect(self.devices, Options::new(&name)).await?;
         let mut longest = Duration::ZERO;
         for device in (0..self.devices).cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-            let topic = if is_kept { returning::topic(device) } else { "bench/nobody".to_owned() };
+            let topic = if is_kept { reconnect::topic(device) } else { "bench/nobody".to_owned() };
             let message = Message::new(&topic, b"x", QoS::AtLeastOnce);
             request::publish(connection.version(), PacketId::MIN, message, connection.output())?;
             let started = Instant::now();

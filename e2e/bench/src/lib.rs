@@ -1,7 +1,6 @@
 //! A low-overhead MQTT load generator, and benchmarks that compare Dunlin with Mosquitto.
 #![expect(clippy::print_stdout, reason = "reports go to standard output")]
 
-pub mod at_rest;
 pub mod brokers;
 pub mod capacity;
 pub mod clients;
@@ -11,17 +10,18 @@ pub mod extensions;
 pub mod fleet;
 pub mod identity;
 pub mod idle;
+pub mod idle_usage;
 pub mod instructions;
 pub mod integrations;
 pub mod interest;
 pub mod load;
 pub mod output;
+pub mod payload_header;
 pub mod process;
 pub mod queued;
-pub mod returning;
+pub mod reconnect;
 pub mod revocation;
 pub mod schemas;
-pub mod stamp;
 pub mod storm;
 pub mod stream;
 pub mod streams;

@@ -72,15 +72,15 @@ pub fn main(args: &RevocationArgs) -> Result<()> {
         })?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(Rig { brokers: &brokers, folder: folder.path() }.measure(args))
+    runtime.block_on(Harness { brokers: &brokers, folder: folder.path() }.measure(args))
 }
 
-struct Rig<'a> {
+struct Harness<'a> {
     brokers: &'a Brokers,
     folder: &'a Path,
 }
 
-impl Rig<'_> {
+impl Harness<'_> {
     async fn measure(&self, args: &RevocationArgs) -> Result<()> {
         let (tls, pattern) = self.device()?;
         let crowd = futures::stream::iter(0..args.connections).map(|n| self.connect(&tls, n));

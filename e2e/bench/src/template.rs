@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use mqtt_client::{Message, PacketId, ProtocolVersion, QoS, request};
 
-use crate::stamp::Stamp;
+use crate::payload_header::Stamp;
 
 /// The QoS with this number.
 pub(crate) fn qos_of(level: u8) -> Result<QoS> {

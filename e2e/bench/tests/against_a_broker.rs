@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use mqtt_bench::load::{self, Plan, Topology};
 use mqtt_bench::target::{Login, Target, Version};
-use mqtt_bench::{idle, returning, subscribe};
+use mqtt_bench::{idle, reconnect, subscribe};
 
 use crate::support::{Behaviour, Broker};
 
@@ -149,7 +149,7 @@ fn every_filter_is_subscribed_to_once() {
 #[test]
 fn devices_come_back_subscribe_again_and_get_what_has_waited() {
     let broker = Broker::start(Behaviour::KeepsForSubscribers);
-    let mut fleet = returning::Fleet::new(returning::Settings {
+    let mut fleet = reconnect::Fleet::new(reconnect::Settings {
         targets: vec![target(&broker, Version::V311)],
         pids: vec![std::process::id()],
         devices: 40,

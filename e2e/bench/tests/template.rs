@@ -1,6 +1,6 @@
 //! The generator's templates, checked against the codec.
 
-use mqtt_bench::stamp::Stamp;
+use mqtt_bench::payload_header::Stamp;
 use mqtt_bench::template::{Delivery, PublishTemplate};
 use mqtt_client::ProtocolVersion::{self, V5, V311};
 use mqtt_client::{Frame, Packet, PacketId, QoS};

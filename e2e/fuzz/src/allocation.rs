@@ -54,7 +54,7 @@ unsafe impl GlobalAlloc for CountingAllocator {
 
 /// What a piece of work took.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Taken {
+pub struct Usage {
     /// Bytes allocated, whether freed or not.
     pub allocated: usize,
     /// Most bytes held at one time beyond what was held before.
@@ -63,13 +63,13 @@ pub struct Taken {
 
 /// Does the work and says what memory it took on this thread; 0 where [`CountingAllocator`] is not
 /// the allocator.
-pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Taken) {
+pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Usage) {
     let before = COUNT.get();
     COUNT.set(Count { peak: before.live, ..before });
     let result = work();
     let after = COUNT.get();
     COUNT.set(Count { peak: after.peak.max(before.peak), ..after });
-    let taken = Taken {
+    let taken = Usage {
         allocated: after.allocated.wrapping_sub(before.allocated),
         peak: usize::try_from(after.peak - before.live).unwrap_or(0),
     };

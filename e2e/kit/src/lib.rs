@@ -8,20 +8,20 @@ pub mod guest;
 pub mod http;
 mod launcher;
 mod openssl;
-mod optional;
 mod ports;
+mod prerequisites;
 mod process;
-pub mod replays;
-mod stored;
+mod release_fixtures;
+pub mod stream_checker;
 mod wait;
 
 pub use launcher::Launcher;
 pub use openssl::Openssl;
-pub use optional::{
+pub use ports::{free_address, free_port, free_ports};
+pub use prerequisites::{
     has, has_library, has_rust_for_wasm, is_all_required, kubeconfig, left_out, previous, program,
     tool,
 };
-pub use ports::{free_address, free_port, free_ports};
 pub use process::{Process, broker_command, signal};
-pub use stored::{store, unpack};
+pub use release_fixtures::{store, unpack};
 pub use wait::{DEADLINE, Probed, Wait, eventually, soon, within};

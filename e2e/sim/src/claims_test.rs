@@ -6,9 +6,9 @@ use std::time::Duration;
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
-use crate::client::{Hasty, Numbers};
+use crate::client::{Numbers, RacingClient};
 use crate::cluster::Cluster;
-use crate::count::Tally;
+use crate::counters::Tally;
 use crate::environment::{sleep, spawn};
 use crate::history::History;
 use crate::network::Network;
@@ -37,7 +37,7 @@ fn a_discard_that_a_partition_held_up_does_not_end_the_session_that_was_begun_me
         spawn(membership::keep(cluster.clone()));
         assert_eq!(liveness::serving(&cluster).await, None);
         policy::establish(&cluster).await;
-        let (hasty, numbers) = (Hasty::default(), Numbers::default());
+        let (hasty, numbers) = (RacingClient::default(), Numbers::default());
         hasty.visit(&cluster, random, &numbers).await;
         for cut in CUTS {
             let (leader, _) = membership::leader(&cluster).unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_core::types::NodeId;
 
-use crate::count::Count;
+use crate::counters::Count;
 use crate::history::History;
 use crate::network::Network;
 use crate::node::{Host, Node};

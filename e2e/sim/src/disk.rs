@@ -10,7 +10,7 @@ use broker_cluster::storage::{
     SnapshotContent, SnapshotError, SnapshotFile,
 };
 use broker_cluster::{GroupLog, SnapshotStorage};
-use broker_core::stored::FileRange;
+use broker_core::message_store::FileRange;
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_core::types::{Claim, NodeId, QoS};
-use test_kit::replays::Place;
+use test_kit::stream_checker::StreamPosition;
 
-use crate::count::Count;
+use crate::counters::Count;
 
 /// An Application Message: its topic, and its place among the messages of that topic. A topic has
 /// one publisher.
@@ -23,7 +23,7 @@ pub(crate) type Client = Arc<str>;
 
 /// What must have become of the session of a client that was away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Due {
+pub(crate) enum ExpectedSession {
     /// Its time can't be over.
     Kept,
     /// Its time must be over.
@@ -63,7 +63,7 @@ pub(crate) enum Event {
     SessionLost { client: Client },
     /// A client whose session expires is back; unless it must have been kept, that session's
     /// Subscriptions count no more.
-    Returned { client: Client, away: Duration, due: Due, session_present: bool },
+    Returned { client: Client, away: Duration, due: ExpectedSession, session_present: bool },
     /// SUBACK: the client has the Subscription `prefix` + `#`.
     Subscribed { client: Client, prefix: &'static str },
     /// SUBACK to a client without a durable session, for `prefix` + `#`.
@@ -103,7 +103,7 @@ pub(crate) enum Event {
     /// A reader of a stream begins. Its name tells its role.
     Reads { reader: Client },
     /// It has a message.
-    Read { reader: Client, place: Place, message: MessageId },
+    Read { reader: Client, place: StreamPosition, message: MessageId },
     /// What a new Subscription finds on a node, when all is over.
     Retained { node: NodeId, found: Vec<MessageId> },
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_core::types::NodeId;
 
 use crate::cluster::Cluster;
-use crate::count::Count;
+use crate::counters::Count;
 use crate::environment::{elapsed, sleep, spawn};
 use crate::event::Event;
 use crate::membership;

@@ -4,10 +4,10 @@ use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::count::{Count, Tally};
-use crate::counting;
+use crate::counters::{Count, Tally};
 use crate::environment::elapsed;
 use crate::event::Event;
+use crate::event_counts;
 use crate::invariant::Invariant;
 use crate::oracle::Oracle;
 
@@ -44,7 +44,7 @@ impl History {
         self.with(|state| {
             let at = elapsed();
             state.oracle.observe(&event);
-            counting::count(&event, &state.oracle, &state.tally);
+            event_counts::count(&event, &state.oracle, &state.tally);
             for invariant in &mut state.invariants {
                 if let Err(what) = invariant.observe(&event)
                     && state.violation.is_none()

@@ -11,37 +11,37 @@
 
 mod client;
 mod cluster;
-mod count;
-mod counting;
+mod counters;
 mod digest;
 mod disk;
 mod environment;
 mod event;
+mod event_counts;
 mod faults;
 mod feeds;
 mod history;
 mod invariant;
-mod life;
 mod liveness;
 mod membership;
 mod network;
 mod node;
 mod oracle;
 mod policy;
+mod process_state;
 mod random;
 mod scenario;
 mod schemas;
 mod segments;
+mod simulation;
 mod streams;
 mod worker;
-mod world;
 
 #[cfg(test)]
 mod claims_test;
 #[cfg(test)]
-mod meta_test;
+mod raft_test;
 #[cfg(test)]
 mod segments_test;
 
-pub use count::{Count, Counts};
-pub use world::{Report, run};
+pub use counters::{Count, Counts};
+pub use simulation::{Report, run};

@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
-use broker_cluster::meta::MetaPhase;
+use broker_cluster::raft::RaftPhase;
 use broker_core::types::QoS;
 
 use crate::client::{Numbers, probe};
 use crate::cluster::Cluster;
-use crate::count::Count;
+use crate::counters::Count;
 use crate::environment::{elapsed, sleep};
 use crate::event::MessageId;
 use crate::membership;
@@ -91,7 +91,7 @@ fn not_serving(cluster: &Cluster) -> Option<String> {
     }
     let closed = nodes
         .iter()
-        .find(|node| node.meta.status().phase != MetaPhase::Serving || !node.gate.is_open());
+        .find(|node| node.meta.status().phase != RaftPhase::Serving || !node.gate.is_open());
     closed.map(|node| {
         let (gate, status) = (node.gate.state(), node.meta.status());
         format!("{} does not serve: {gate:?}, {status:#?}", node.id)

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_cluster::meta::{MetaRole, MetaStatus};
+use broker_cluster::raft::{GroupStatus, RaftRole};
 use broker_core::types::NodeId;
 
 use crate::cluster::Cluster;
@@ -27,12 +27,12 @@ pub(crate) async fn keep(cluster: Cluster) {
 }
 
 /// The broker that leads, with what it reports.
-pub(crate) fn leader(cluster: &Cluster) -> Option<(Arc<Node>, MetaStatus)> {
+pub(crate) fn leader(cluster: &Cluster) -> Option<(Arc<Node>, GroupStatus)> {
     let nodes = cluster.nodes().into_iter().map(|node| {
         let status = node.meta.status();
         (node, status)
     });
-    let leads = |(_, status): &(Arc<Node>, MetaStatus)| status.role == MetaRole::Leader;
+    let leads = |(_, status): &(Arc<Node>, GroupStatus)| status.role == RaftRole::Leader;
     nodes.filter(leads).max_by_key(|(_, status)| status.term)
 }
 
@@ -69,7 +69,7 @@ enum Step {
     HandOver(NodeId),
 }
 
-async fn step(cluster: &Cluster, leader: &Node, status: &MetaStatus) {
+async fn step(cluster: &Cluster, leader: &Node, status: &GroupStatus) {
     let Some(step) = next_step(cluster, leader, status) else { return };
     let expected = status.membership_log_index;
     let (what, taken) = match &step {
@@ -99,7 +99,7 @@ async fn step(cluster: &Cluster, leader: &Node, status: &MetaStatus) {
 
 /// First those who are gone for good: they count among the voters. A vote is given before another
 /// one is taken.
-fn next_step(cluster: &Cluster, leader: &Node, status: &MetaStatus) -> Option<Step> {
+fn next_step(cluster: &Cluster, leader: &Node, status: &GroupStatus) -> Option<Step> {
     if !status.is_membership_settled {
         return None;
     }

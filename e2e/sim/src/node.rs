@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_cluster::hub::{Hub, HubParts};
-use broker_cluster::meta::{
-    COMMAND_BYTES_MAX, MetaConfig, MetaGroup, MetaParts, MetaRole, MetaTiming,
+use broker_cluster::raft::{
+    COMMAND_BYTES_MAX, RaftConfig, RaftGroup, RaftParts, RaftRole, RaftTiming,
 };
 use broker_cluster::threads::{Gate, GateHandle, HUB_QUEUE_MESSAGES_MAX, ToHub, WorkerHandle};
 use broker_config::Config;
@@ -15,11 +15,11 @@ use broker_core::types::NodeId;
 use tokio::sync::mpsc;
 
 use crate::cluster::Cluster;
-use crate::count::Count;
+use crate::counters::Count;
 use crate::disk::Disk;
 use crate::environment::{SimClock, Simulated, elapsed, sleep, spawn};
 use crate::event::Event;
-use crate::life::Life;
+use crate::process_state::ProcessState;
 use crate::random::Random;
 use crate::schemas::entry_of;
 use crate::segments::SimMessages;
@@ -57,9 +57,9 @@ pub(crate) struct Host {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) name: String,
-    pub(crate) life: Life,
+    pub(crate) life: ProcessState,
     pub(crate) disk: Disk,
-    pub(crate) meta: MetaGroup<Simulated>,
+    pub(crate) meta: RaftGroup<Simulated>,
     pub(crate) hub: Hub<Simulated>,
     pub(crate) gate: Gate,
     /// Where clients' bytes go, by worker.
@@ -97,7 +97,7 @@ impl Host {
 
 /// Starts the broker of a place.
 pub(crate) async fn start(cluster: &Cluster, place: usize) {
-    let life = Life::default();
+    let life = ProcessState::default();
     let (name, id, disk, clock, mut random) = cluster.place(place, |place| {
         let random = Random::new(place.random.number(), "process");
         (place.name.clone(), place.id, place.disk.clone(), place.clock, random)
@@ -110,7 +110,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
     }
     let seed = random.number();
     let messages = SimMessages::open(&snapshots, disk.random());
-    let parts = MetaParts {
+    let parts = RaftParts {
         links: links.clone(),
         writer,
         recovered,
@@ -120,7 +120,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
         start,
         seed,
     };
-    let meta = match MetaGroup::start_with(
+    let meta = match RaftGroup::start_with(
         meta_config(&mut random, cluster.sessions_at_once),
         parts,
     )
@@ -159,7 +159,7 @@ pub(crate) async fn start(cluster: &Cluster, place: usize) {
 /// One run of a broker, from its start to its end.
 struct Process<'a> {
     node: NodeId,
-    life: &'a Life,
+    life: &'a ProcessState,
     clock: SimClock,
 }
 
@@ -167,7 +167,7 @@ struct Process<'a> {
 fn start_workers(
     cluster: &Cluster,
     process: Process<'_>,
-    meta: &MetaGroup<Simulated>,
+    meta: &RaftGroup<Simulated>,
     hub: &mpsc::Sender<ToHub>,
     random: &mut Random,
 ) -> (Arc<[WorkerHandle]>, Vec<mpsc::Sender<FromClient>>) {
@@ -198,15 +198,15 @@ fn start_workers(
     (handles, workers)
 }
 
-fn meta_config(random: &mut Random, sessions_at_once: u64) -> MetaConfig {
-    let timing = MetaTiming {
+fn meta_config(random: &mut Random, sessions_at_once: u64) -> RaftConfig {
+    let timing = RaftTiming {
         // Few, so that nodes that were away need a snapshot.
         snapshot_entries: 20 + random.below(100),
         kept_entries: random.below(20),
         sessions_at_once,
-        ..MetaTiming::default()
+        ..RaftTiming::default()
     };
-    MetaConfig {
+    RaftConfig {
         cluster_id: "simulated".to_owned(),
         retained_limits: RetainedLimits::default(),
         session_limits: SessionLimits::default(),
@@ -245,7 +245,7 @@ async fn watch(cluster: Cluster, place: usize, node: Arc<Node>) {
     let mut last_term = 0;
     while !node.life.is_over() {
         let status = node.meta.status();
-        if status.role == MetaRole::Leader && status.term != last_term {
+        if status.role == RaftRole::Leader && status.term != last_term {
             last_term = status.term;
             cluster.history.note(Event::Leads { node: node.id, term: status.term });
         }

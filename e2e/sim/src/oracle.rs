@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use broker_core::types::QoS;
 
-use crate::event::{Client, Due, Event, MessageId};
+use crate::event::{Client, Event, ExpectedSession, MessageId};
 
 /// What became of one message, as its publisher sees it.
 #[derive(Debug, Clone)]
-pub(crate) struct Fate {
+pub(crate) struct PublishOutcome {
     pub(crate) qos: QoS,
     /// Number of the event that it was first sent at.
     pub(crate) sent: u64,
@@ -20,7 +20,7 @@ pub(crate) struct Fate {
 #[derive(Debug, Default)]
 pub(crate) struct Oracle {
     events: u64,
-    messages: BTreeMap<MessageId, Fate>,
+    messages: BTreeMap<MessageId, PublishOutcome>,
     /// By client and prefix: number of the event that the Subscription was confirmed at.
     subscriptions: BTreeMap<(Client, &'static str), u64>,
     received: BTreeSet<(Client, MessageId)>,
@@ -33,7 +33,7 @@ impl Oracle {
         self.events += 1;
         match event {
             Event::Sent { message, qos, .. } => {
-                let fate = Fate { qos: *qos, sent: self.events, is_acknowledged: false };
+                let fate = PublishOutcome { qos: *qos, sent: self.events, is_acknowledged: false };
                 self.messages.insert(message.clone(), fate);
             }
             Event::Acknowledged { message, .. } => {
@@ -41,7 +41,7 @@ impl Oracle {
                     fate.is_acknowledged = true;
                 }
             }
-            Event::Returned { client, due, .. } if *due != Due::Kept => {
+            Event::Returned { client, due, .. } if *due != ExpectedSession::Kept => {
                 self.subscriptions.retain(|(who, _), _| who != client);
             }
             Event::Subscribed { client, prefix } => {
@@ -67,7 +67,7 @@ impl Oracle {
     }
 
     /// Messages with what became of them.
-    pub(crate) fn messages(&self) -> impl Iterator<Item = (&MessageId, &Fate)> {
+    pub(crate) fn messages(&self) -> impl Iterator<Item = (&MessageId, &PublishOutcome)> {
         self.messages.iter()
     }
 

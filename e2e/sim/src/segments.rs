@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 
 use broker_cluster::storage::{SegmentFiles, Segments};
+use broker_core::message_store::{MessageLost, MessageStore, StoredMessage};
 use broker_core::router::Message;
-use broker_core::stored::{MessageLost, MessageStore, StoredMessage};
 
 use crate::disk::SimSnapshots;
 use crate::random::Random;

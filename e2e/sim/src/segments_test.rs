@@ -8,11 +8,11 @@ use broker_cluster::SnapshotStorage;
 use broker_cluster::storage::{GroupId, Segments, SnapshotContent};
 use broker_core::cluster_state::{ClusterState, Command, CommandBatch, FEATURE_LEVEL_MAX};
 use broker_core::codec::packet::Publish;
+use broker_core::message_store::{MessageLost, MessageStore};
 use broker_core::router::Message;
 use broker_core::state::{
     AttachForm, BatchOrigin, MessageForm, Operation, SessionBatch, SessionRef,
 };
-use broker_core::stored::{MessageLost, MessageStore};
 use broker_core::types::{Millis, NodeId, QoS};
 
 use crate::disk::{Disk, SimSnapshots};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_cluster::feeds::Feeds;
 use broker_core::state::streams::{GroupSpec, GroupStart, StreamSpec};
-use test_kit::replays::{GROUP, Role, SHORT, WHOLE};
+use test_kit::stream_checker::{GROUP, Role, SHORT, WHOLE};
 
 use crate::client::{Numbers, Replayer};
 use crate::cluster::Cluster;

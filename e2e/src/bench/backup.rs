@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::BenchArgs;
 use super::edits::copy;
-use crate::archives::{backup_manifest, cluster_manifest};
+use crate::backup_manifests::{backup_manifest, cluster_manifest};
 use crate::device::{ANSWER_WITHIN, Device, Identity, refusal};
 use crate::local::LocalUp;
 use crate::tunnel::{Credentials, Tunnel};

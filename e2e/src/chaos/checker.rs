@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use test_kit::replays::{Place, Replays};
+use test_kit::stream_checker::{StreamChecker, StreamPosition};
 
+use super::extension_versions::Versions;
 use super::fencing::Fencing;
 use super::history::Event;
 use super::ownership::Ownership;
-use super::versions::Versions;
 use super::wills::Wills;
 
 /// What a publisher knows of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum PublishOutcome {
     Open,
     Acknowledged,
     Refused,
@@ -24,7 +24,7 @@ struct Flow {
     qos: u8,
     /// Whether the streams keep it.
     is_kept: bool,
-    fates: Vec<Fate>,
+    fates: Vec<PublishOutcome>,
     /// The first message that was sent when all faults were over, once they are.
     ready_from: Option<usize>,
 }
@@ -32,7 +32,8 @@ struct Flow {
 impl Flow {
     /// Whether it has been served since all faults are over: an answer alone may be a refusal.
     fn is_served(&self) -> bool {
-        self.ready_from.is_none_or(|from| self.fates[from..].contains(&Fate::Acknowledged))
+        self.ready_from
+            .is_none_or(|from| self.fates[from..].contains(&PublishOutcome::Acknowledged))
     }
 }
 
@@ -90,7 +91,7 @@ pub(super) struct Checker {
     ownership: Ownership,
     fencing: Fencing,
     pub(super) versions: Versions,
-    pub(super) replays: Replays,
+    pub(super) replays: StreamChecker,
     pub(super) wills: Wills,
     acknowledged_at: Option<u64>,
     is_healed: bool,
@@ -134,11 +135,11 @@ impl Checker {
                     self.counts.longest_silence = self.counts.longest_silence.max(silence);
                 }
                 self.counts.acknowledged += 1;
-                self.answer(*flow, *number, Fate::Acknowledged);
+                self.answer(*flow, *number, PublishOutcome::Acknowledged);
             }
             Event::Refused { flow, number, .. } => {
                 self.counts.refused += 1;
-                self.answer(*flow, *number, Fate::Refused);
+                self.answer(*flow, *number, PublishOutcome::Refused);
             }
             Event::Received { client, flow, number, .. } => {
                 return self.receive(client, *flow, *number);
@@ -146,7 +147,7 @@ impl Checker {
             Event::Kept { flow } => self.flows.entry(*flow).or_default().is_kept = true,
             Event::Reads { reader } => self.replays.expect(reader),
             Event::Read { reader, id, missed, flow, number } => {
-                let place = Place { id: *id, missed: *missed };
+                let place = StreamPosition { id: *id, missed: *missed };
                 return self.replays.read(reader, place, &(flow.to_string(), *number));
             }
             Event::Ready => {
@@ -184,12 +185,14 @@ impl Checker {
         flow.qos = qos;
         if number as usize >= flow.fates.len() {
             self.counts.sent += 1;
-            flow.fates.resize(number as usize + 1, Fate::Open);
+            flow.fates.resize(number as usize + 1, PublishOutcome::Open);
         }
     }
 
-    fn answer(&mut self, flow: u32, number: u64, fate: Fate) {
-        if fate == Fate::Acknowledged && self.flows.get(&flow).is_some_and(|it| it.is_kept) {
+    fn answer(&mut self, flow: u32, number: u64, fate: PublishOutcome) {
+        if fate == PublishOutcome::Acknowledged
+            && self.flows.get(&flow).is_some_and(|it| it.is_kept)
+        {
             self.replays.acknowledge((flow.to_string(), number), self.is_qos2(flow));
         }
         let fates = self.flows.get_mut(&flow).map(|flow| &mut flow.fates);
@@ -273,10 +276,10 @@ impl Checker {
     }
 
     fn unanswered(&self) -> impl Iterator<Item = (u32, u64)> {
-        self.of_fate(Fate::Open).map(|(flow, number, _)| (flow, number))
+        self.of_fate(PublishOutcome::Open).map(|(flow, number, _)| (flow, number))
     }
 
-    fn of_fate(&self, wanted: Fate) -> impl Iterator<Item = (u32, u64, u8)> {
+    fn of_fate(&self, wanted: PublishOutcome) -> impl Iterator<Item = (u32, u64, u8)> {
         self.flows.iter().flat_map(move |(id, flow)| {
             let fates = (0..).zip(&flow.fates).filter(move |(_, fate)| **fate == wanted);
             fates.map(|(number, _)| (*id, number, flow.qos))
@@ -286,7 +289,7 @@ impl Checker {
     /// What is acknowledged and has not come, with its QoS.
     fn undelivered(&self) -> impl Iterator<Item = (&str, u32, u64, u8)> {
         self.receivers.iter().flat_map(move |(name, receiver)| {
-            let acknowledged = self.of_fate(Fate::Acknowledged);
+            let acknowledged = self.of_fate(PublishOutcome::Acknowledged);
             acknowledged.filter_map(move |(flow, number, qos)| {
                 let is_owed = receiver.owed_from.get(&flow).is_none_or(|from| number >= *from);
                 let is_missing = is_owed && receiver.times(flow, number) == 0;

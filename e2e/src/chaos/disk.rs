@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 use super::fault::BROKERS;
 use super::network::is_left_over;
-use crate::program::run;
+use crate::subprocess::run;
 
 /// Room for logs, snapshots, and several times what the run keeps.
 const DISK_MEBIBYTES: u32 = 512;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mqtt_bench::brokers::{Brokers, ClusterSettings, Place, loopback};
+use mqtt_bench::brokers::{Brokers, ClusterSettings, Placement, loopback};
 
 use super::disk::Disks;
 use super::fault::{BROKERS, Fault, Kind};
@@ -46,13 +46,13 @@ pub(super) fn accept(left_out: &[String], is_all_required: bool) -> Result<()> {
 }
 
 /// What the cluster stands on.
-pub(super) struct Ground {
+pub(super) struct Infrastructure {
     network: Option<Network>,
     disks: Option<Disks>,
     pub(super) left_out: LeftOut,
 }
 
-impl Ground {
+impl Infrastructure {
     /// Makes namespaces, unless `is_loopback`, and disks where they are `wanted`.
     pub(super) fn prepare(folder: &Path, is_loopback: bool, wants_disks: bool) -> Self {
         let mut left_out = LeftOut::new();
@@ -89,7 +89,7 @@ impl Ground {
         let mut places = match &self.network {
             None => loopback(BROKERS, folder),
             Some(network) => (0..BROKERS)
-                .map(|node| Place {
+                .map(|node| Placement {
                     address: network.broker(node),
                     namespace: Some(network.namespace(node)),
                     data: folder.join(format!("data-{node}")),

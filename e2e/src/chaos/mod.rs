@@ -4,17 +4,17 @@
 mod checker;
 mod client;
 mod disk;
+mod extension_swap;
+mod extension_versions;
 mod fault;
 mod fencing;
 mod history;
 mod injector;
+mod integrations;
 mod network;
 mod ownership;
 mod random;
 mod run;
-mod swapper;
-mod targets;
-mod versions;
 mod wills;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 use super::fault::BROKERS;
-use crate::program::run;
+use crate::subprocess::run;
 
 /// How the namespaces of all runs begin; then the process id follows.
 pub(super) const PREFIX: &str = "dunlin-chaos-";

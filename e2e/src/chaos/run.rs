@@ -11,9 +11,9 @@ use super::ChaosArgs;
 use super::client::{Clients, Shared};
 use super::fault::{Fault, Round, plan};
 use super::history::{Event, History, read};
-use super::injector::{Ground, Injector, accept};
+use super::injector::{Infrastructure, Injector, accept};
+use super::integrations::Targets;
 use super::network::PREFIX;
-use super::targets::Targets;
 
 /// How long brokers may take to be ready when no fault is there.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -92,7 +92,8 @@ fn in_folder(
     interrupted: &AtomicBool,
 ) -> Result<Option<bool>> {
     let mut kinds = args.kinds();
-    let ground = Ground::prepare(folder, args.loopback, kinds.contains(&super::Kind::DiskFull));
+    let ground =
+        Infrastructure::prepare(folder, args.loopback, kinds.contains(&super::Kind::DiskFull));
     if args.loopback {
         println!("left out: partitions, as --loopback says");
     }

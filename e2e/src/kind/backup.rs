@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Connected, NAME};
 use super::diagnostics;
-use crate::archives::{backup_manifest, cluster_manifest};
+use crate::backup_manifests::{backup_manifest, cluster_manifest};
 use crate::device::ANSWER_WITHIN;
-use crate::program::eventually;
+use crate::subprocess::eventually;
 
 const NAMESPACE: &str = "drill";
 const TOPIC: &str = "fleet/pump-17/telemetry/count";

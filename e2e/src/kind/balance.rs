@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use super::cluster::{Cluster, NAME};
-use crate::crowd::Crowd;
-use crate::program::{eventually, run};
+use crate::idle_clients::IdleClients;
+use crate::subprocess::{eventually, run};
 
 const CLIENTS: usize = 300;
 
 /// Starts the clients, and waits until all are connected.
-pub(super) async fn crowd(cluster: &Cluster, address: SocketAddr) -> Result<Crowd> {
+pub(super) async fn crowd(cluster: &Cluster, address: SocketAddr) -> Result<IdleClients> {
     let (credentials, _) = cluster.credentials("control-room")?;
     let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
-    let crowd = Crowd::start(CLIENTS, &server_name, &credentials, move || address)?;
+    let crowd = IdleClients::start(CLIENTS, &server_name, &credentials, move || address)?;
     let are_in = async || crowd.spread(&rebalance(cluster, &[])?);
     // Chance alone can leave them uneven.
     let clients = eventually("the idle clients connect", Duration::from_secs(60), are_in).await?;
@@ -24,7 +24,7 @@ pub(super) async fn crowd(cluster: &Cluster, address: SocketAddr) -> Result<Crow
 }
 
 /// Waits until the operator has evened the clients out, and lets them go.
-pub(super) async fn evens_out(cluster: &Cluster, crowd: Crowd, after: &str) -> Result<()> {
+pub(super) async fn evens_out(cluster: &Cluster, crowd: IdleClients, after: &str) -> Result<()> {
     let started = Instant::now();
     let is_even = async || crowd.spread(&rebalance(cluster, &["--dry-run"])?);
     let clients = eventually("the load is even", Duration::from_secs(240), is_even).await?;

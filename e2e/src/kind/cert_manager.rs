@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, Forward, NAME};
 use super::diagnostics;
 use crate::device::{Device, Identity, refusal};
-use crate::program::{eventually, run};
+use crate::subprocess::{eventually, run};
 use crate::tunnel::{Credentials, Tunnel};
 
 const NAMESPACE: &str = "pki";

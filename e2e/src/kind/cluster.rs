@@ -11,7 +11,7 @@ use serde_json::Value;
 use test_kit::Process;
 
 use crate::device::{Device, Identity};
-use crate::program::{eventually, run, run_with_input};
+use crate::subprocess::{eventually, run, run_with_input};
 use crate::tunnel::{Credentials, Tunnel};
 
 /// The namespace of the operator.

@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use test_kit::{Process, within};
 
 use super::cluster::{Cluster, NAME};
-use crate::browser::Browser;
-use crate::program::{eventually, run};
+use crate::console_client::Browser;
+use crate::subprocess::{eventually, run};
 use crate::tunnel::{Credentials, Tunnel};
 
 const WITHIN: Duration = Duration::from_secs(90);

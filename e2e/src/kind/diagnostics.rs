@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use super::cluster::{Cluster, OPERATOR_NAMESPACE};
-use crate::program::run;
+use crate::subprocess::run;
 
 /// Prints them; a part that can't be had is named and left out.
 pub(super) fn print(cluster: &Cluster) {

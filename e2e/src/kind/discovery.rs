@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::{diagnostics, streams};
-use crate::program::{eventually, run};
+use crate::subprocess::{eventually, run};
 
 const NAMESPACE: &str = "peers";
 /// Another name than the quickstart's: nothing of one may be taken for the other's.

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
 use super::policy::TELEMETRY;
 use super::traffic::Traffic;
 use super::upgrade::listener;
-use crate::program::{eventually, run};
+use crate::subprocess::{eventually, run};
 
 /// How long a client may be away.
 const SESSION_SECONDS: u32 = 600;

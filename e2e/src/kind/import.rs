@@ -8,7 +8,7 @@ use serde_json::json;
 use super::cluster::Cluster;
 use super::diagnostics;
 use crate::device::{Device, Identity};
-use crate::program::{eventually, run};
+use crate::subprocess::{eventually, run};
 
 const NAMESPACE: &str = "imported";
 const NAME: &str = "mosquitto";

@@ -7,11 +7,11 @@ use base64::Engine as _;
 
 use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
 use super::policy::TELEMETRY;
-use crate::program::{self, eventually};
+use crate::subprocess::{self, eventually};
 
 /// Installs everything and waits until all is Ready.
 pub(super) async fn run(cluster: &Cluster, chart: &str) -> Result<()> {
-    program::run(
+    subprocess::run(
         "helm",
         &[
             "upgrade",
@@ -132,7 +132,7 @@ pub(super) async fn secrets(cluster: &Cluster) -> Result<()> {
         places.push(vec!["-n", iot, "logs", broker, "--tail=-1"]);
     }
     for place in places {
-        let text = program::run("kubectl", &place)?;
+        let text = subprocess::run("kubectl", &place)?;
         ensure!(!text.trim().is_empty(), "kubectl {} prints nothing", place.join(" "));
         // The text itself stays out of the report.
         let found = text.contains(&password) || text.contains(&encoded);

@@ -1,7 +1,7 @@
 //! End-to-end scenarios on the kind cluster that `e2e/kind.sh` creates. Each tests a user-facing
 //! guarantee, and restores the cluster's state afterwards.
 
-mod any_user;
+mod arbitrary_uid;
 mod backup;
 mod balance;
 mod cert_manager;
@@ -11,19 +11,19 @@ mod diagnostics;
 mod discovery;
 mod extensions;
 mod faults;
+mod identity_providers;
 mod import;
 mod install;
 mod monitoring;
 mod plugin;
 mod policy;
 mod removal;
-mod replacement;
 mod roles;
+mod rollout_timeline;
 mod rotation;
 mod rules;
 mod scale;
 mod schemas;
-mod sources;
 mod streams;
 mod traffic;
 mod upgrade;
@@ -127,9 +127,9 @@ async fn in_other_namespaces(r: &Report, args: &KindArgs) {
     let name = "brokers find each other by endpoint slices (discovery), and keep streams";
     r.scenario(name, minutes(5), discovery::by_endpoint_slices(version)).await;
     let name = "sources of identity and dynamic security, and the console";
-    r.scenario(name, minutes(5), sources::outlive_their_secret(version)).await;
+    r.scenario(name, minutes(5), identity_providers::outlive_their_secret(version)).await;
     let name = "a broker keeps a message under an arbitrary user";
-    r.scenario(name, minutes(5), any_user::keeps_a_message(version)).await;
+    r.scenario(name, minutes(5), arbitrary_uid::keeps_a_message(version)).await;
     // It needs add-ons that the others don't, so it runs only by name.
     if args.only.contains("cert-manager") {
         let name = "cert-manager issues the ca, a chain by acme and users' certificates";

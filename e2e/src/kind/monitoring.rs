@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
-use crate::program::eventually;
+use crate::subprocess::eventually;
 
 const WITHIN: Duration = Duration::from_secs(45);
 /// The kubelet renews Prometheus' configuration files about once a minute.

@@ -8,7 +8,7 @@ use rumqttc::v5::mqttbytes::v5::{ConnectReturnCode, DisconnectReasonCode};
 use super::cluster::{Cluster, NAME};
 use super::upgrade::listener;
 use crate::device::{Device, Identity, refusal};
-use crate::program::{self, eventually};
+use crate::subprocess::{self, eventually};
 use crate::tunnel::Tunnel;
 
 const TOPIC: &str = "fleet/pump-17/telemetry/plugin";
@@ -18,7 +18,7 @@ pub(super) fn says(cluster: &Cluster, line: &str, parts: &[&str]) -> Result<()> 
     // kubectl takes no flags before the name of a plugin.
     let mut arguments = vec!["mqtt", "-n", &cluster.namespace];
     arguments.extend(line.split(' '));
-    let printed = program::run("kubectl", &arguments)?;
+    let printed = subprocess::run("kubectl", &arguments)?;
     ensure!(parts.iter().all(|part| printed.contains(part)), "{line}: no {parts:?} in\n{printed}");
     Ok(())
 }
@@ -55,7 +55,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
         &format!("report fleet -f {folder}/report -o json"),
         &["\"gaps\": []", "logs/fleet-2.log"],
     )?;
-    let report = program::run("tar", &["-xzOf", &format!("{folder}/report")])?;
+    let report = subprocess::run("tar", &["-xzOf", &format!("{folder}/report")])?;
     let password = String::from_utf8(cluster.secret("pump-17-mqtt", "password")?)?;
     ensure!(
         !report.contains(&password) && !report.contains("PRIVATE KEY"),

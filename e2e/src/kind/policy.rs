@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::cluster::{Cluster, NAME};
 use crate::device::{Device, Identity, refusal};
-use crate::program::eventually;
+use crate::subprocess::eventually;
 use crate::tunnel::Tunnel;
 
 /// A topic that pump-17 may publish to and the control room may read.

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::cluster::{Cluster, NAME};
-use crate::program::eventually;
+use crate::subprocess::eventually;
 
 const MANIFESTS: &str = "examples/quickstart/";
 /// The Secret that stays with the volumes.

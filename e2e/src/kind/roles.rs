@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::cluster::Cluster;
-use crate::program::{self, eventually};
+use crate::subprocess::{self, eventually};
 
 /// A viewer reads, is refused a change, and appears in the audit by name.
 pub(super) async fn run(cluster: &Cluster) -> Result<()> {
@@ -20,7 +20,8 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
 }
 
 async fn as_viewer(cluster: &Cluster) -> Result<()> {
-    let config = program::run("kubectl", &["config", "view", "--minify", "--flatten", "-o=json"])?;
+    let config =
+        subprocess::run("kubectl", &["config", "view", "--minify", "--flatten", "-o=json"])?;
     let mut config: Value = serde_json::from_str(&config)?;
     config["users"][0]["user"]["as"] = "ada".into();
     let file = tempfile::NamedTempFile::new()?;
@@ -28,7 +29,8 @@ async fn as_viewer(cluster: &Cluster) -> Result<()> {
     let ada = format!("--kubeconfig={}", file.path().display());
     let says = |words: &[&str], part: &str| {
         let arguments = [&["mqtt", "-n", &cluster.namespace, "-c", "fleet"], words].concat();
-        let printed = program::run("kubectl", &arguments).unwrap_or_else(|error| error.to_string());
+        let printed =
+            subprocess::run("kubectl", &arguments).unwrap_or_else(|error| error.to_string());
         ensure!(printed.contains(part), "{words:?}: no {part:?} in\n{printed}");
         Ok(())
     };

@@ -13,7 +13,7 @@ use super::cluster::{Cluster, Connected, NAME, OPERATOR_NAMESPACE};
 use super::traffic::Traffic;
 use super::upgrade::listener;
 use crate::device::{Device, Identity};
-use crate::program::{self, eventually};
+use crate::subprocess::{self, eventually};
 use crate::tunnel::{Credentials, Tunnel};
 
 /// The user with a certificate.
@@ -46,7 +46,7 @@ pub(super) async fn run(cluster: &Cluster) -> Result<()> {
     })
     .await?;
     let operator = ["delete", "pod", "-l", "app.kubernetes.io/name=mqtt-operator", "--wait=false"];
-    program::run("kubectl", &[&["--namespace", OPERATOR_NAMESPACE], &operator[..]].concat())?;
+    subprocess::run("kubectl", &[&["--namespace", OPERATOR_NAMESPACE], &operator[..]].concat())?;
     let mut refusal = None;
     let status = eventually("every broker serves new certificates", PHASES_WITHIN, async || {
         if let Err(error) = connect(cluster, address, &old).await {

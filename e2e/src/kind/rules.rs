@@ -14,8 +14,8 @@ use super::cluster::{Cluster, NAME};
 use super::faults::leader;
 use super::traffic::Traffic;
 use super::upgrade::listener;
-use crate::archives::manifest;
-use crate::program::{eventually, run};
+use crate::backup_manifests::manifest;
+use crate::subprocess::{eventually, run};
 
 const WITHIN: Duration = Duration::from_secs(120);
 /// The topic of [`Traffic`]'s numbers, and the one that the bridge gives them.

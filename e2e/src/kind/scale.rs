@@ -11,7 +11,7 @@ use super::cluster::{Cluster, NAME};
 use super::faults::delete_operator;
 use super::traffic::Traffic;
 use super::upgrade::listener;
-use crate::program::eventually;
+use crate::subprocess::eventually;
 
 /// From three brokers to five and back: two more follow, three vote all the time, nobody is restarted, and nothing that was
 /// acknowledged is lost.

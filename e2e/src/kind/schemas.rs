@@ -7,8 +7,8 @@ use rumqttc::v5::mqttbytes::v5::PubAckReason;
 use serde_json::json;
 
 use super::cluster::{Cluster, NAME};
-use crate::archives::manifest;
-use crate::program::eventually;
+use crate::backup_manifests::manifest;
+use crate::subprocess::eventually;
 
 const WITHIN: Duration = Duration::from_secs(60);
 const TOPIC: &str = "fleet/pump-17/telemetry/checked";

@@ -10,7 +10,7 @@ use test_kit::http::{Http, connect_tcp};
 use super::cluster::Cluster;
 use super::plugin::says;
 use crate::device::ANSWER_WITHIN;
-use crate::program::eventually;
+use crate::subprocess::eventually;
 
 /// The port of the cluster's listener `web`.
 pub(super) const WEB_PORT: u16 = 8444;

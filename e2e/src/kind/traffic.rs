@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 
 use super::cluster::{Cluster, Connected, NAME};
 use crate::device::refusal;
-use crate::exchange::{Exchange, Way};
-use crate::program::eventually;
+use crate::qos2_traffic::{Endpoint, Exchange};
+use crate::subprocess::eventually;
 
 /// How long the control room may be away.
 const SESSION_SECONDS: u32 = 600;
@@ -84,7 +84,7 @@ impl Traffic {
             move |_: usize| {
                 let (credentials, login) = cluster.credentials(user)?;
                 let server_name = format!("{NAME}-tls.{}.svc", cluster.namespace);
-                Ok(Way { address, server_name, credentials, login })
+                Ok(Endpoint { address, server_name, credentials, login })
             }
         };
         let pause = Duration::from_millis(200);

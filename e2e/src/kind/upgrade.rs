@@ -8,9 +8,9 @@ use serde_json::json;
 use super::balance;
 use super::cluster::{Cluster, NAME, OPERATOR_NAMESPACE};
 use super::install::warnings;
-use super::replacement::Before;
+use super::rollout_timeline::Before;
 use super::traffic::Traffic;
-use crate::program::{eventually, run};
+use crate::subprocess::{eventually, run};
 
 /// Versions of the broker whose images are loaded.
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use e2e::program::run;
+use e2e::subprocess::run;
 use operator_core::monitoring::alerts::{Subject, of_cluster, of_operator};
 use serde::Deserialize;
 use serde_json::{Value, json};

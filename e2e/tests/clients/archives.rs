@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use e2e::archives::{backup_manifest, cluster_manifest, manifest};
+use e2e::backup_manifests::{backup_manifest, cluster_manifest, manifest};
 use e2e::local::LocalUp;
-use e2e::program::{eventually, run};
+use e2e::subprocess::{eventually, run};
 use serde_json::{Value, json};
 use test_kit::certificates::{ALWAYS, Leaf, der, params};
 use test_servers::{Minio, PASSWORD, USER};
@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::restart::{is_stored, store};
-use crate::rumqttc_checks::{People, telemetry};
+use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::Version;
 
 const WITHIN: Duration = Duration::from_secs(90);
@@ -55,10 +55,10 @@ impl Site {
     }
 
     /// A cluster with a retained message and a queue, and the credentials of its devices.
-    async fn original(&self) -> Result<(LocalUp, People)> {
+    async fn original(&self) -> Result<(LocalUp, Users)> {
         let up = self.up("first")?;
         wait_until_ready(&up)?;
-        let people = People::of(&up)?;
+        let people = Users::of(&up)?;
         store(&people).await?;
         Ok((up, people))
     }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
-use e2e::program::run;
+use e2e::subprocess::run;
 use test_kit::{DEADLINE, within};
 
 use crate::cluster::{binaries, quickstart, root, secret_entry, wait_until_ready};
 use crate::restart::{is_stored, store};
-use crate::rumqttc_checks::People;
+use crate::rumqttc_checks::Users;
 
 /// The lines of the runbook that define the command and use it.
 fn commands() -> Result<(String, Vec<String>)> {
@@ -93,7 +93,7 @@ fn commands_work(earlier: &Path) -> Result<()> {
 
     let up = LocalUp::start(earlier, &manifests, &folder.path().join("first"))?;
     wait_until_ready(&up)?;
-    runtime.block_on(store(&People::of(&up)?))?;
+    runtime.block_on(store(&Users::of(&up)?))?;
     let printed = shell(&up, folder.path(), &define, &others)?;
     let all = printed.join("\n");
     for part in ["\"losses_tolerated\":1", "\"queued_messages\":", "\"to\":", "\"draining\":true"] {
@@ -110,7 +110,7 @@ fn commands_work(earlier: &Path) -> Result<()> {
         .and_then(|printed| {
             ensure!(printed[0].contains("\"log_index\":"), "{printed:?}");
             wait_until_ready(&up)?;
-            runtime.block_on(is_stored(&People::of(&up)?))
+            runtime.block_on(is_stored(&Users::of(&up)?))
         });
     restored.with_context(|| format!("local up printed:\n{}", up.printed()))
 }

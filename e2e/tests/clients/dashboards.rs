@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use e2e::external_users::{SIGNING_KEY, secret};
 use e2e::local::LocalUp;
-use e2e::outside_users::{SIGNING_KEY, secret};
-use e2e::program::eventually;
+use e2e::subprocess::eventually;
 use operator_core::monitoring::dashboards::{OF_CLUSTERS, OPERATOR};
 use serde_json::{Value, json};
 use test_kit::Process;
@@ -18,7 +18,7 @@ use test_kit::http::get;
 use crate::alerts::{items, rules, text};
 use crate::backup::admin_port;
 use crate::cluster::{binaries, quickstart, root, secret_entry, wait_until_ready};
-use crate::rumqttc_checks::{People, telemetry};
+use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Options, Version};
 
 const WITHIN: Duration = Duration::from_secs(90);
@@ -92,7 +92,7 @@ fn factory_ca() -> Value {
 
 /// Queues a message for an absent client and edits a rule, so that no histogram is empty.
 async fn use_cluster(up: &LocalUp) -> Result<()> {
-    let people = People::of(up)?;
+    let people = Users::of(up)?;
     let durable = Options { keeps_session: true, ..people.options(Version::V5, "absent") };
     let mut absent = people.control_room_with(0, durable).await?;
     ensure!(absent.subscribe("fleet/#", 1).await?);
@@ -168,7 +168,7 @@ fn extension() -> String {
         "binaryData": {"module.wasm": module}});
     let spec = json!({"clusterRef": {"name": "fleet"}, "topics": ["extended"],
         "module": {"configMapRef": {"name": "passes", "key": "module.wasm"}}});
-    format!("{map}\n---\n{}\n", e2e::archives::manifest("MqttExtension", "passes", spec))
+    format!("{map}\n---\n{}\n", e2e::backup_manifests::manifest("MqttExtension", "passes", spec))
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn every_query_of_dashboards_and_alerts_finds_its_series() -> Result<()> {
     std::fs::write(manifests.join("rule.yaml"), rule)?;
     let schema = json!({"clusterRef": {"name": "fleet"}, "topics": ["checked"],
         "versions": [{"version": 1, "jsonSchema": {"type": "object"}}]});
-    let schema = e2e::archives::manifest("MqttSchema", "any", schema);
+    let schema = e2e::backup_manifests::manifest("MqttSchema", "any", schema);
     std::fs::write(manifests.join("schema.yaml"), schema.to_string())?;
     std::fs::write(manifests.join("extension.yaml"), extension())?;
     std::fs::copy(root().join("examples/stream/stream.yaml"), manifests.join("stream.yaml"))?;

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use e2e::browser::Browser;
+use e2e::console_client::Browser;
 use test_kit::http::{Http, connect_tcp};
 use test_kit::{DEADLINE, Launcher, Process, within};
 
@@ -89,7 +89,7 @@ fn the_stream_of_the_stand_alone_broker_replays_what_came_by_http() -> Result<()
         },
     )?;
     let line = format!("-h 127.0.0.1 -p {port} -C 1 -W 30 -v -t $stream/plant/@first/#");
-    let printed = e2e::program::run("mosquitto_sub", &Vec::from_iter(line.split(' ')))?;
+    let printed = e2e::subprocess::run("mosquitto_sub", &Vec::from_iter(line.split(' ')))?;
     ensure!(printed.trim() == "line/1/temp 21.5", "{printed}");
     Ok(())
 }

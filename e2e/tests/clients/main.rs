@@ -3,32 +3,32 @@
 //! `mqtt-operator local up` from the quickstart's manifests. MQTT.js and mosquitto_rr run against a
 //! stand-alone broker, over TLS and secure WebSocket.
 
+mod acl_edit;
 mod alerts;
-mod alone;
-mod anew;
 mod archives;
 mod backup;
-mod bare;
 mod cluster;
+mod connection_close;
 mod dashboards;
-mod edit;
 mod examples;
+mod external_users;
 mod migration;
 mod mosquitto_rr;
 mod mqttjs;
-mod outsiders;
 mod plugin;
-mod released;
+mod recreated_user;
+mod release_compatibility;
 mod restart;
 mod rumqttc_checks;
 mod rumqttc_client;
 mod scale;
-mod stored;
+mod standalone;
+mod storage_compatibility;
 mod streams;
 
 use std::sync::PoisonError;
 
-use e2e::program::{run, run_with_input};
+use e2e::subprocess::{run, run_with_input};
 
 use crate::cluster::{cluster, root};
 

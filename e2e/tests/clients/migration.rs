@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
-use e2e::program::run;
+use e2e::subprocess::run;
 use test_kit::Process;
 use tokio::runtime::Runtime;
 

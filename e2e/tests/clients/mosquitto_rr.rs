@@ -1,8 +1,8 @@
 //! Tests request/response with `mosquitto_rr`.
 
-use e2e::program::run;
+use e2e::subprocess::run;
 
-use crate::alone::Alone;
+use crate::standalone::Standalone;
 
 /// Sends an MQTT 5.0 request with a Response Topic and Correlation Data; a subscriber replies.
 #[test]
@@ -10,7 +10,7 @@ fn a_request_of_mosquitto_rr_gets_its_response() {
     if !test_kit::has(&["mosquitto_rr"]) {
         return;
     }
-    let broker = Alone::start().expect("a broker");
+    let broker = Standalone::start().expect("a broker");
     let account = format!(
         "-V mqttv5 -h localhost -p {} --cafile {} -u bob -P bob",
         broker.mqtts,

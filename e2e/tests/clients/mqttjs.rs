@@ -1,16 +1,16 @@
 //! Tests MQTT.js over TLS and secure WebSocket, with MQTT 3.1.1 and 5.0.
 
-use e2e::program::run_with_input;
+use e2e::subprocess::run_with_input;
 use serde_json::json;
 
-use crate::alone::Alone;
 use crate::cluster::root;
+use crate::standalone::Standalone;
 
 fn mqttjs(check: &str) {
     let (Some(_), Some(module)) = (test_kit::program("node"), test_kit::tool("node")) else {
         return;
     };
-    let broker = Alone::start().expect("a broker");
+    let broker = Standalone::start().expect("a broker");
     let mut settings = broker.settings();
     settings["module"] = json!(module);
     let script = root().join("e2e/node/clients.mjs");

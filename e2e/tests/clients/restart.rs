@@ -6,16 +6,16 @@ use anyhow::{Context, Result, ensure};
 use e2e::local::LocalUp;
 
 use crate::cluster::{binaries, quickstart, root, wait_until_ready};
-use crate::rumqttc_checks::{People, telemetry};
+use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Client, Options, Version};
 
-async fn night_shift(people: &People) -> Result<Client> {
+async fn night_shift(people: &Users) -> Result<Client> {
     let options = Options { keeps_session: true, ..people.options(Version::V5, "night-shift") };
     people.control_room_with(0, options).await
 }
 
 /// Leaves a retained message, and a session with a message in its queue.
-pub(crate) async fn store(people: &People) -> Result<()> {
+pub(crate) async fn store(people: &Users) -> Result<()> {
     let mut away = night_shift(people).await?;
     away.subscribe(&telemetry("queued"), 1).await?;
     drop(away);
@@ -27,7 +27,7 @@ pub(crate) async fn store(people: &People) -> Result<()> {
 }
 
 /// Finds everything that [`store`] left.
-pub(crate) async fn is_stored(people: &People) -> Result<()> {
+pub(crate) async fn is_stored(people: &Users) -> Result<()> {
     for broker in 0..3 {
         let mut control = people.control_room(Version::V5, broker).await?;
         control.subscribe(&telemetry("retained"), 1).await?;
@@ -54,7 +54,7 @@ fn goes_on_with_the_state_of(earlier: &Path, flags: [&[&str]; 2]) -> Result<()> 
     let runtime = tokio::runtime::Runtime::new()?;
     let up = LocalUp::start_with(earlier, &manifests, &state, flags[0])?;
     wait_until_ready(&up)?;
-    let people = People::of(&up)?;
+    let people = Users::of(&up)?;
     runtime.block_on(store(&people))?;
     // In order: SIGTERM, and the brokers stop.
     drop(up);

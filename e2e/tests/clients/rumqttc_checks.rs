@@ -11,14 +11,14 @@ use crate::cluster::{cluster, secret_entry};
 use crate::rumqttc_client::{Client, Options, Version};
 
 /// The quickstart's two users, on any of its brokers.
-pub(crate) struct People {
+pub(crate) struct Users {
     brokers: Vec<SocketAddr>,
     password: String,
     pump: Credentials,
     control_room: Credentials,
 }
 
-impl People {
+impl Users {
     pub(crate) fn of(up: &LocalUp) -> Result<Self> {
         let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
         let certificate = (
@@ -71,10 +71,10 @@ impl People {
     }
 }
 
-fn check(steps: impl AsyncFn(&People, Version) -> Result<()>) {
+fn check(steps: impl AsyncFn(&Users, Version) -> Result<()>) {
     let cluster = cluster();
     let running = cluster.lock().unwrap_or_else(PoisonError::into_inner);
-    let people = People::of(&running.up).expect("the quickstart's users");
+    let people = Users::of(&running.up).expect("the quickstart's users");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for version in [Version::V5, Version::V311] {
         if let Err(error) = runtime.block_on(steps(&people, version)) {

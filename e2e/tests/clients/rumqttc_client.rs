@@ -40,7 +40,7 @@ enum Driver {
 
 /// What happened on the connection.
 #[derive(Debug)]
-enum Happened {
+enum ClientEvent {
     Connected {
         session_present: bool,
     },
@@ -136,61 +136,63 @@ impl Driver {
         Ok(())
     }
 
-    async fn poll(&mut self) -> Result<Happened> {
+    async fn poll(&mut self) -> Result<ClientEvent> {
         Ok(match self {
             Self::V5(_, events) => match events.poll().await? {
                 v5::Event::Incoming(packet) => of_5(packet)?,
-                v5::Event::Outgoing(Outgoing::Publish(0)) => Happened::Written,
-                v5::Event::Outgoing(_) => Happened::Other,
+                v5::Event::Outgoing(Outgoing::Publish(0)) => ClientEvent::Written,
+                v5::Event::Outgoing(_) => ClientEvent::Other,
             },
             Self::V311(_, events) => match events.poll().await? {
                 rumqttc::Event::Incoming(packet) => of_4(packet),
-                rumqttc::Event::Outgoing(Outgoing::Publish(0)) => Happened::Written,
-                rumqttc::Event::Outgoing(_) => Happened::Other,
+                rumqttc::Event::Outgoing(Outgoing::Publish(0)) => ClientEvent::Written,
+                rumqttc::Event::Outgoing(_) => ClientEvent::Other,
             },
         })
     }
 }
 
-fn of_5(packet: packets5::Packet) -> Result<Happened> {
+fn of_5(packet: packets5::Packet) -> Result<ClientEvent> {
     use packets5::{Packet, PubAckReason, PubRecReason, SubscribeReasonCode};
     Ok(match packet {
         Packet::ConnAck(ack) if ack.code == packets5::ConnectReturnCode::Success => {
-            Happened::Connected { session_present: ack.session_present }
+            ClientEvent::Connected { session_present: ack.session_present }
         }
         Packet::ConnAck(ack) => bail!("refused: {:?}", ack.code),
-        Packet::SubAck(ack) => Happened::Subscribed {
+        Packet::SubAck(ack) => ClientEvent::Subscribed {
             is_granted: matches!(ack.return_codes[..], [SubscribeReasonCode::Success(_)]),
         },
         Packet::PubAck(ack) => {
-            Happened::Acknowledged { is_authorized: ack.reason != PubAckReason::NotAuthorized }
+            ClientEvent::Acknowledged { is_authorized: ack.reason != PubAckReason::NotAuthorized }
         }
         Packet::PubRec(ack) if ack.reason == PubRecReason::NotAuthorized => {
-            Happened::Acknowledged { is_authorized: false }
+            ClientEvent::Acknowledged { is_authorized: false }
         }
-        Packet::PubComp(_) => Happened::Acknowledged { is_authorized: true },
-        Packet::Publish(publish) => Happened::Message(Received {
+        Packet::PubComp(_) => ClientEvent::Acknowledged { is_authorized: true },
+        Packet::Publish(publish) => ClientEvent::Message(Received {
             topic: String::from_utf8(publish.topic.to_vec())?,
             payload: publish.payload.to_vec(),
             retain: publish.retain,
         }),
-        _ => Happened::Other,
+        _ => ClientEvent::Other,
     })
 }
 
-fn of_4(packet: Packet4) -> Happened {
+fn of_4(packet: Packet4) -> ClientEvent {
     match packet {
-        Packet4::ConnAck(ack) => Happened::Connected { session_present: ack.session_present },
-        Packet4::SubAck(ack) => Happened::Subscribed {
+        Packet4::ConnAck(ack) => ClientEvent::Connected { session_present: ack.session_present },
+        Packet4::SubAck(ack) => ClientEvent::Subscribed {
             is_granted: matches!(ack.return_codes[..], [rumqttc::SubscribeReasonCode::Success(_)]),
         },
-        Packet4::PubAck(_) | Packet4::PubComp(_) => Happened::Acknowledged { is_authorized: true },
-        Packet4::Publish(publish) => Happened::Message(Received {
+        Packet4::PubAck(_) | Packet4::PubComp(_) => {
+            ClientEvent::Acknowledged { is_authorized: true }
+        }
+        Packet4::Publish(publish) => ClientEvent::Message(Received {
             topic: publish.topic,
             payload: publish.payload.to_vec(),
             retain: publish.retain,
         }),
-        _ => Happened::Other,
+        _ => ClientEvent::Other,
     }
 }
 
@@ -215,7 +217,7 @@ impl Client {
         let mut client = Self { driver, inbox, session_present: false, _tunnel: tunnel };
         client.session_present = client
             .until("CONNACK", |happened| match happened {
-                Happened::Connected { session_present } => Some(*session_present),
+                ClientEvent::Connected { session_present } => Some(*session_present),
                 _ => None,
             })
             .await?;
@@ -226,7 +228,7 @@ impl Client {
     pub(crate) async fn subscribe(&mut self, filter: &str, qos: u8) -> Result<bool> {
         self.driver.subscribe(filter, qos)?;
         self.until("SUBACK", |happened| match happened {
-            Happened::Subscribed { is_granted } => Some(*is_granted),
+            ClientEvent::Subscribed { is_granted } => Some(*is_granted),
             _ => None,
         })
         .await
@@ -242,8 +244,8 @@ impl Client {
     ) -> Result<bool> {
         self.driver.publish(topic, payload, qos, retain)?;
         self.until("the acknowledgement", |happened| match happened {
-            Happened::Acknowledged { is_authorized } => Some(*is_authorized),
-            Happened::Written => Some(true),
+            ClientEvent::Acknowledged { is_authorized } => Some(*is_authorized),
+            ClientEvent::Written => Some(true),
             _ => None,
         })
         .await
@@ -274,7 +276,11 @@ impl Client {
         while self.step(deadline, "the end").await.is_ok() {}
     }
 
-    async fn until<T>(&mut self, what: &str, found: impl Fn(&Happened) -> Option<T>) -> Result<T> {
+    async fn until<T>(
+        &mut self,
+        what: &str,
+        found: impl Fn(&ClientEvent) -> Option<T>,
+    ) -> Result<T> {
         let deadline = Instant::now() + ANSWER_WITHIN;
         loop {
             if let Some(found) = found(&self.step(deadline, what).await?) {
@@ -283,12 +289,12 @@ impl Client {
         }
     }
 
-    async fn step(&mut self, deadline: Instant, what: &str) -> Result<Happened> {
+    async fn step(&mut self, deadline: Instant, what: &str) -> Result<ClientEvent> {
         let happened = timeout_at(deadline, self.driver.poll())
             .await
             .with_context(|| format!("no {what} in time"))?
             .with_context(|| format!("the connection ended while waiting for {what}"))?;
-        if let Happened::Message(message) = &happened {
+        if let ClientEvent::Message(message) = &happened {
             self.inbox.push_back(message.clone());
         }
         Ok(happened)

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use e2e::exchange::{Exchange, Way, Ways};
 use e2e::local::LocalUp;
+use e2e::qos2_traffic::{Endpoint, Endpoints, Exchange};
 use e2e::tunnel::Credentials;
 
 use crate::cluster::{quickstart, ready_in, secret_entry};
@@ -18,11 +18,16 @@ fn in_turn(
     brokers: &[SocketAddr],
     credentials: Credentials,
     login: Option<(String, String)>,
-) -> impl Ways + use<> {
+) -> impl Endpoints + use<> {
     let brokers = brokers.to_vec();
     move |attempt: usize| {
         let (address, server_name) = (brokers[attempt % brokers.len()], "localhost".to_owned());
-        Ok(Way { address, server_name, credentials: credentials.clone(), login: login.clone() })
+        Ok(Endpoint {
+            address,
+            server_name,
+            credentials: credentials.clone(),
+            login: login.clone(),
+        })
     }
 }
 

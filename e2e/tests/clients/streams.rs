@@ -2,20 +2,20 @@
 //! and 5.0. MQTT.js is covered by its own tests.
 
 use anyhow::Result;
-use e2e::program::{run, run_with_input};
+use e2e::subprocess::{run, run_with_input};
 use e2e::tunnel::Credentials;
 use serde_json::json;
 
-use crate::alone::Alone;
 use crate::cluster::root;
 use crate::rumqttc_client::{Client, Options, Version};
+use crate::standalone::Standalone;
 
 #[test]
 fn mosquitto_sub_replays_a_stream() -> Result<()> {
     if !test_kit::has(&["mosquitto_pub", "mosquitto_sub"]) {
         return Ok(());
     }
-    let broker = Alone::start()?;
+    let broker = Standalone::start()?;
     let (port, ca) = (broker.mqtts, broker.file("tls.crt"));
     for version in ["mqttv311", "mqttv5"] {
         let account = format!("-V {version} -h localhost -p {port} --cafile {ca} -u bob -P bob");
@@ -34,7 +34,7 @@ fn mosquitto_sub_replays_a_stream() -> Result<()> {
 #[test]
 fn paho_replays_a_stream_and_a_callback_for_its_filter_needs_wrap() -> Result<()> {
     let Some(python) = test_kit::tool("python/bin/python") else { return Ok(()) };
-    let (broker, script) = (Alone::start()?, root().join("e2e/python/clients.py"));
+    let (broker, script) = (Standalone::start()?, root().join("e2e/python/clients.py"));
     let mut settings = broker.settings();
     settings["host"] = json!("localhost");
     settings["ports"] = json!([broker.mqtts]);
@@ -44,7 +44,7 @@ fn paho_replays_a_stream_and_a_callback_for_its_filter_needs_wrap() -> Result<()
 
 #[tokio::test]
 async fn rumqttc_replays_a_stream() -> Result<()> {
-    let broker = Alone::start()?;
+    let broker = Standalone::start()?;
     let credentials = Credentials { ca: std::fs::read(broker.file("tls.crt"))?, certificate: None };
     for version in [Version::V311, Version::V5] {
         let (topic, login) = (format!("own/{version:?}/kept"), Some(("bob", "bob")));

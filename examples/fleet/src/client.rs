@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::cast::{Habit, Job, Member};
+use crate::members::{Behaviour, Job, Member};
 use crate::read;
 use crate::readings::{chance, rounded};
 
@@ -61,7 +61,7 @@ impl Client {
         let (tls, password) = if member.has_certificate {
             let key = PrivateKeyDer::from_pem_slice(&entry("tls.key")?)?;
             (tls.with_client_auth_cert(chain("tls.crt")?, key)?, None)
-        } else if member.habit == Habit::WrongPassword {
+        } else if member.habit == Behaviour::WrongPassword {
             (tls.with_no_client_auth(), Some(b"last-years-password".to_vec()))
         } else {
             (tls.with_no_client_auth(), Some(entry("password")?))
@@ -74,11 +74,11 @@ impl Client {
         sleep(STAGGER.mul_f64(self.number as f64)).await;
         loop {
             // The console shows why a connection failed.
-            if self.stay().await.is_ok() && self.member.habit == Habit::Leaves {
+            if self.stay().await.is_ok() && self.member.habit == Behaviour::Leaves {
                 return;
             }
             self.number += 1;
-            let seconds = if self.member.habit == Habit::WrongPassword { 15.0 } else { 1.0 };
+            let seconds = if self.member.habit == Behaviour::WrongPassword { 15.0 } else { 1.0 };
             sleep(Duration::from_secs_f64(seconds + 2.0 * chance(self.number))).await;
         }
     }
@@ -86,7 +86,7 @@ impl Client {
     /// One connection. It ends without DISCONNECT, so the broker publishes the will.
     async fn stay(&mut self) -> Result<()> {
         let mut link = timeout(CONNECT_WITHIN, self.connect()).await??;
-        let is_short = matches!(self.member.habit, Habit::Flaps | Habit::Leaves);
+        let is_short = matches!(self.member.habit, Behaviour::Flaps | Behaviour::Leaves);
         let every = Duration::from_secs(match self.member.job {
             _ if is_short => 1,
             Job::Device(kind, _) => kind.every_seconds,
@@ -169,13 +169,15 @@ impl Client {
                 let mut readings = Value::Object(kind.readings(&self.member.client_id, now()));
                 let mut topic = format!("{base}/telemetry");
                 match self.member.habit {
-                    Habit::WrongTopic => topic = format!("{base}/telemetry-v2"),
-                    Habit::BrokenProbe if self.turns % 3 == 1 => {
+                    Behaviour::WrongTopic => topic = format!("{base}/telemetry-v2"),
+                    Behaviour::BrokenProbe if self.turns % 3 == 1 => {
                         readings["temperature_c"] = "E4".into();
                     }
-                    Habit::Millivolts => readings["voltage_v"] = 230_400.into(),
-                    Habit::NoClock if self.turns % 3 == 1 => readings["time"] = Value::Null,
-                    Habit::TooWarm => readings["temperature_c"] = rounded(8.0 + chance(self.turns)),
+                    Behaviour::Millivolts => readings["voltage_v"] = 230_400.into(),
+                    Behaviour::NoClock if self.turns % 3 == 1 => readings["time"] = Value::Null,
+                    Behaviour::TooWarm => {
+                        readings["temperature_c"] = rounded(8.0 + chance(self.turns))
+                    }
                     _ => {}
                 }
                 // Cold-chain readings must not be lost.

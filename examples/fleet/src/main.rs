@@ -1,8 +1,8 @@
 //! The simulated devices of `make example-fleet`. `members` defines them, `readings` generates
 //! their data, and `client` connects them.
 
-mod cast;
 mod client;
+mod members;
 mod readings;
 
 use std::io::Write as _;
@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 async fn main() -> Result<()> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["users"] => Ok(std::io::stdout().write_all(cast::manifests().as_bytes())?),
+        ["users"] => Ok(std::io::stdout().write_all(members::manifests().as_bytes())?),
         ["run", cluster, secrets] => run(Path::new(cluster), Path::new(secrets)).await,
         _ => {
             bail!("usage: example-fleet users | example-fleet run CLUSTER.json SECRETS-DIR")
@@ -29,7 +29,7 @@ async fn main() -> Result<()> {
 async fn run(cluster: &Path, secrets: &Path) -> Result<()> {
     let brokers: Arc<[String]> = addresses(cluster)?.into();
     let mut clients = JoinSet::new();
-    for (number, member) in cast::members().into_iter().enumerate() {
+    for (number, member) in members::members().into_iter().enumerate() {
         let client = client::Client::new(member, number, secrets, Arc::clone(&brokers))?;
         clients.spawn(client.run());
     }

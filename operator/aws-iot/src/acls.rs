@@ -10,7 +10,7 @@ use operator_api::{ClusterRef, MqttAcl};
 
 use crate::Problem;
 use crate::pattern::{EVERYTHING, Form};
-use crate::rights::{Right, Rights};
+use crate::permissions::{Permissions, Right};
 
 /// The CRD's limit on rules per MqttAcl.
 const RULES_MAX: usize = 64;
@@ -24,17 +24,17 @@ const DENY_PRIORITY: i32 = 100;
 const STEPS: [(&str, i32); 3] = [(".deny", DENY_PRIORITY), ("", 0), (".rest", -DENY_PRIORITY)];
 
 /// A group, the name for its objects, and its permissions.
-pub(crate) struct Holder {
+pub(crate) struct Grantee {
     pub(crate) group: String,
     pub(crate) name: String,
-    pub(crate) rights: Rights,
+    pub(crate) rights: Permissions,
 }
 
 /// The objects for these groups. Groups with equal rules share an object, which has the name of the first.
-pub(crate) fn build(holders: &[Holder], cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
+pub(crate) fn build(holders: &[Grantee], cluster: &str) -> Result<Vec<MqttAcl>, Problem> {
     let mut acls: Vec<MqttAcl> = Vec::new();
     let mut open: BTreeMap<(usize, BTreeSet<Right>), usize> = BTreeMap::new();
-    for Holder { group, name, rights } in holders {
+    for Grantee { group, name, rights } in holders {
         let steps = [rights.denied.clone(), rights.allowed.clone(), rest(rights)];
         for key in steps.into_iter().enumerate().filter(|(_, rights)| !rights.is_empty()) {
             let subject = Subject { group: Some(group.clone()), ..Subject::default() };
@@ -73,7 +73,7 @@ fn allowing(allowed: &BTreeSet<Right>) -> Vec<AclRule> {
 }
 
 /// The actions that would fall through to the default access, which allows receiving.
-fn rest(rights: &Rights) -> BTreeSet<Right> {
+fn rest(rights: &Permissions) -> BTreeSet<Right> {
     let actions = [RuleAction::Publish, RuleAction::Receive, RuleAction::Subscribe];
     let all = actions.map(|action| EVERYTHING.map(|all| (Form::Pattern, action, all.to_owned())));
     let is_open = |right: &Right| !rights.allowed.contains(right) && !rights.denied.contains(right);

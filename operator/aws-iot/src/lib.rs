@@ -10,14 +10,14 @@ mod connect;
 mod device;
 mod document;
 mod pattern;
-mod rights;
+mod permissions;
 
 use std::collections::BTreeMap;
 
 use operator_api::MqttAcl;
 use operator_mosquitto::Report;
 
-use acls::Holder;
+use acls::Grantee;
 use document::Policy;
 
 /// How much of a policy name is kept in an object name, which is limited to 63 characters.
@@ -127,9 +127,9 @@ pub fn import(
         if let Some(other) = taken.insert(name.clone(), file.name) {
             return Err(failed(Problem::SameName { name, other: other.to_owned() }));
         }
-        let rights = rights::of(policy, &mut report).map_err(failed)?;
+        let rights = permissions::of(policy, &mut report).map_err(failed)?;
         report.carried.push(format!("the policy {:?}, for the group `{name}`", policy.name));
-        let holder = Holder { group: name.clone(), name, rights };
+        let holder = Grantee { group: name.clone(), name, rights };
         all.extend(acls::build(&[holder], cluster).map_err(failed)?);
     }
     all.extend(of_devices.transpose()?.unwrap_or_default());
@@ -145,13 +145,13 @@ fn device_acls(
     let (mut holders, mut namesakes) = (Vec::new(), BTreeMap::<String, u32>::new());
     for device in device::read(file)? {
         let policy = device.policy(policies, report)?;
-        let rights = rights::of(&policy, report)?;
+        let rights = permissions::of(&policy, report)?;
         // No policy name has a dot and a number. The number separates `pump_1` from `pump-1`.
         let name = object_name(&policy.name, DEVICE_NAME_LENGTH_MAX).ok_or(Problem::Nameless)?;
         let number = namesakes.entry(name.clone()).or_default();
         *number += 1;
         let (group, name) = (format!("$user:{}", device.name), format!("{name}.{number}"));
-        holders.push(Holder { group, name, rights });
+        holders.push(Grantee { group, name, rights });
     }
     report.carried.push(format!("listed devices, each under its own name: {}", holders.len()));
     acls::build(&holders, cluster)

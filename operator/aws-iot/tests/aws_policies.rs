@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_policy::Action::{self, Publish, Receive, Subscribe};
 use broker_policy::Policy;
-use broker_policy::outside::OutsideUser;
+use broker_policy::external_user::ExternalUser;
 use operator_api::admit::Admission;
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
@@ -78,7 +78,7 @@ impl Device {
             acls: imported.acls.iter().collect(),
         });
         assert!(compiled.acls.values().all(|facts| facts.problems.is_empty()));
-        let outside = OutsideUser { source: "factory".into(), ..OutsideUser::default() };
+        let outside = ExternalUser { source: "factory".into(), ..ExternalUser::default() };
         let username = if list.is_some() { outside.stored_name("pump") } else { "pump".into() };
         Self { policy: compiled.records.into(), imported, username }
     }

@@ -5,7 +5,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 /// The status of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ConditionStatus {
     /// The condition is met.
     True,
     /// The condition is not met.
@@ -14,7 +14,7 @@ pub enum Verdict {
     Unknown,
 }
 
-impl Verdict {
+impl ConditionStatus {
     /// The value in the Kubernetes API.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -26,7 +26,7 @@ impl Verdict {
     }
 }
 
-impl From<bool> for Verdict {
+impl From<bool> for ConditionStatus {
     fn from(holds: bool) -> Self {
         if holds { Self::True } else { Self::False }
     }
@@ -38,7 +38,7 @@ pub struct Finding {
     /// The condition, such as `Ready`.
     pub type_: &'static str,
     /// The status.
-    pub verdict: Verdict,
+    pub verdict: ConditionStatus,
     /// The reason, in CamelCase.
     pub reason: String,
     /// The human-readable cause, with a remedy if there is one.
@@ -49,7 +49,7 @@ impl Finding {
     /// A finding.
     pub fn new(
         type_: &'static str,
-        verdict: impl Into<Verdict>,
+        verdict: impl Into<ConditionStatus>,
         reason: impl Into<String>,
         message: impl Into<String>,
     ) -> Self {

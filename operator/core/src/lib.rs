@@ -4,8 +4,9 @@
 //! Everything here is pure: the observed state, the time and random bytes are parameters.
 //! Kubernetes and local mode use the same functions.
 
-pub mod access;
+pub mod access_control;
 pub mod acl_status;
+pub mod admin_login;
 pub mod backup;
 pub mod balance;
 pub mod capacity;
@@ -14,14 +15,13 @@ pub mod cluster;
 pub mod condition;
 pub mod decode;
 pub mod diagnosis;
+pub mod drift;
+pub mod events;
 pub mod expiry;
 pub mod kinds;
-pub mod live;
 pub mod membership;
 pub mod monitoring;
-pub mod news;
 pub mod policy;
-pub mod rights;
 pub mod rollout;
 pub mod schedule;
 mod to_config;

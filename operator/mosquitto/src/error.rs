@@ -1,13 +1,13 @@
 //! Import and export errors.
 
-use broker_mosquitto::{DatabaseError, Faults};
+use broker_mosquitto::{ConfErrors, DatabaseError};
 
 /// An import or export error. Each message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Mosquitto's files contain invalid lines.
     #[error(transparent)]
-    Lines(#[from] Faults),
+    Lines(#[from] ConfErrors),
     /// A file is missing or of another kind.
     #[error("{path}: {reason}")]
     File {

@@ -9,9 +9,9 @@ use crate::certificate::KeyPairPem;
 use crate::ensure::{Ensured, IssueReason, SecretData};
 use crate::error::PkiError;
 use crate::hierarchy::{Ca, Counters, Hierarchy, Names, ROOT, each_certificate, id, not_after};
-use crate::layout::{self, Keys};
 use crate::purpose::Purpose;
-use crate::retired::Retired;
+use crate::retired_ca::Retired;
+use crate::secret_layout::{self, Keys};
 
 /// Parameters for creating a cluster's CAs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,7 +135,7 @@ impl Authority {
         let all =
             self.current.all().map(|(role, ca)| (format!("{role}.crt"), ca.certificate.clone()));
         let chain = Some(&self.current.chain).filter(|chain| !chain.is_empty());
-        all.chain(chain.map(|chain| (layout::CHAIN.to_owned(), chain.clone()))).collect()
+        all.chain(chain.map(|chain| (secret_layout::CHAIN.to_owned(), chain.clone()))).collect()
     }
 
     /// Builds a keyless CA set from [`Authority::certificates`] or from the CA Secret's entries. It
@@ -147,7 +147,7 @@ impl Authority {
     pub fn without_keys(certificates: &BTreeMap<String, String>) -> Result<Self, PkiError> {
         let data =
             certificates.iter().map(|(name, text)| (name.clone(), text.clone().into_bytes()));
-        layout::read(&data.collect(), Keys::Ignored)
+        secret_layout::read(&data.collect(), Keys::Ignored)
     }
 
     /// Serialises everything but the keys, for [`Authority::from_public_record`]; `None` if the
@@ -174,7 +174,7 @@ impl Authority {
     /// purpose. A rotation adds entries.
     #[must_use]
     pub fn secret_data(&self) -> SecretData {
-        layout::write(self)
+        secret_layout::write(self)
     }
 
     /// The inverse of [`Self::secret_data`]; `None` unless the certificates and keys fit together.
@@ -254,7 +254,7 @@ pub fn ensure_authority(
 }
 
 pub(crate) fn read(data: &SecretData) -> Result<Authority, PkiError> {
-    layout::read(data, Keys::Needed)
+    secret_layout::read(data, Keys::Needed)
 }
 
 pub(crate) fn generate(what: &str) -> Result<KeyPair, PkiError> {

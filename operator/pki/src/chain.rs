@@ -6,7 +6,9 @@ use broker_certificates::chain::{drops_intermediate, intermediate, lacks_interme
 use broker_certificates::hosts::covers;
 use broker_certificates::name::common_name;
 use broker_certificates::pem::{self, without_marks};
-use broker_certificates::{Facts, Fault, PairFault, Purpose, Trust, certified_key, is_anchor};
+use broker_certificates::{
+    CertificateFields, ChainError, KeyPairError, Purpose, Trust, certified_key, is_anchor,
+};
 use jiff::{SignedDuration, Timestamp};
 use rustls_pki_types::CertificateDer;
 
@@ -68,19 +70,19 @@ pub(crate) fn check_key(chain: &[CertificateDer<'static>], content: &[u8]) -> Re
             false => "tls.key is truncated or damaged: write it again",
         })?;
     certified_key(chain.to_vec(), key).map(drop).map_err(|fault| match fault {
-        PairFault::Unusable(_) => "brokers can't use tls.key: use ECDSA P-256 or P-384, Ed25519, or RSA \
+        KeyPairError::Unusable(_) => "brokers can't use tls.key: use ECDSA P-256 or P-384, Ed25519, or RSA \
                                    with 2048 to 4096 bits"
             .to_owned(),
-        PairFault::Misplaced(number) => format!(
+        KeyPairError::Misplaced(number) => format!(
             "tls.key belongs to certificate {number} in tls.crt: put that one first, and its issuers after it"
         ),
-        PairFault::Foreign => "tls.key does not belong to tls.crt: write both together".to_owned(),
+        KeyPairError::Foreign => "tls.key does not belong to tls.crt: write both together".to_owned(),
     })
 }
 
 /// Checks the dates and the purpose of the server's certificate, and the dates of its intermediate.
 fn check_links(chain: &[CertificateDer<'static>], now: Timestamp) -> Result<(), String> {
-    let all: Option<Vec<_>> = chain.iter().map(Facts::of).collect();
+    let all: Option<Vec<_>> = chain.iter().map(CertificateFields::of).collect();
     let all = all.ok_or("tls.crt: the certificate is damaged: write it again")?;
     let Some(own) = all.first() else { return Ok(()) };
     check_dates("the certificate", own, now)?;
@@ -95,7 +97,11 @@ fn check_links(chain: &[CertificateDer<'static>], now: Timestamp) -> Result<(), 
     Ok(())
 }
 
-pub(crate) fn check_dates(what: &str, link: &Facts, now: Timestamp) -> Result<(), String> {
+pub(crate) fn check_dates(
+    what: &str,
+    link: &CertificateFields,
+    now: Timestamp,
+) -> Result<(), String> {
     let [begins, ends] = [link.not_before, link.not_after]
         .map(|time| Timestamp::from_second(time).unwrap_or(Timestamp::MAX));
     if now >= ends {
@@ -123,8 +129,8 @@ pub fn check_renewed_chain(
     now: Timestamp,
 ) -> Result<(), String> {
     let [new, roots, old] = [pem, roots, last].map(|pem| certificates(pem).unwrap_or_default());
-    let is_valid = |own: Facts| check_dates("", &own, now).is_ok();
-    let was_good = old.first().and_then(Facts::of).is_some_and(is_valid)
+    let is_valid = |own: CertificateFields| check_dates("", &own, now).is_ok();
+    let was_good = old.first().and_then(CertificateFields::of).is_some_and(is_valid)
         && lacks_intermediate(&old, &[]).is_none();
     let flaw = lacks_intermediate(&new, &old).or_else(|| drops_intermediate(&new, &old, &roots));
     if was_good && flaw.is_some() {
@@ -186,16 +192,16 @@ pub fn check_client_chain(
 }
 
 /// The rejection reason without the current time, so that the status is stable across reconciles.
-fn refusal(fault: &Fault, facts: &CertificateFacts) -> String {
+fn refusal(fault: &ChainError, facts: &CertificateFacts) -> String {
     match fault {
-        Fault::UnknownIssuer | Fault::BadSignature => {
+        ChainError::UnknownIssuer | ChainError::BadSignature => {
             "it does not chain to a CA in caSecretRef: add the issuer's root there".to_owned()
         }
-        Fault::NotValidYet => {
+        ChainError::NotValidYet => {
             format!("it is not valid before {}: check the clocks", facts.not_before)
         }
-        Fault::Expired => "it or its CA has expired".to_owned(),
-        Fault::Purpose => {
+        ChainError::Expired => "it or its CA has expired".to_owned(),
+        ChainError::Purpose => {
             "it is not for clients: let the issuer grant the usage client auth".to_owned()
         }
         other => format!("it {other}"),

@@ -21,15 +21,17 @@ use rcgen::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::ca_loss::CasInUse;
 use crate::certificate::{self, CertificateFacts, KeyPairPem};
 use crate::ensure::{IssueReason, SecretData};
 use crate::error::PkiError;
 use crate::hierarchy::{each_certificate, id};
-use crate::in_use::InUse;
-use crate::keep::Kept;
-use crate::layout::{STATE, broken, is_authority_entry, read_certificate};
-use crate::retired::{Listed, MARGIN, Standing};
-use crate::rotation::{Broker, News, OLD_CAS_STAY, Phase, Progress, Seen, must_retire};
+use crate::reconcile_ca::ReconciledCa;
+use crate::retired_ca::{CaStage, ListedCa, MARGIN};
+use crate::rotation::{
+    Broker, BrokerTlsState, OLD_CAS_STAY, Phase, Progress, RotationEvent, must_retire,
+};
+use crate::secret_layout::{STATE, broken, is_authority_entry, read_certificate};
 
 /// The prefix of enrolment CA IDs.
 pub(crate) const ENROLMENT: &str = "enrolment";
@@ -42,7 +44,7 @@ const PREVIOUS: &str = "previous.crt";
 
 /// The desired state of the enrolment CA.
 #[derive(Clone, Copy, Default)]
-pub struct EnrolmentWish<'a> {
+pub struct EnrolmentCaSpec<'a> {
     /// Included in the subject.
     pub cluster_name: &'a str,
     /// A CA created for a lower rotation counter is replaced.
@@ -54,7 +56,7 @@ pub struct EnrolmentWish<'a> {
     /// Whether the cluster is bootstrapped. No rotation starts before that.
     pub is_founded: bool,
     /// The CAs that devices depend on.
-    pub in_use: InUse<'a>,
+    pub in_use: CasInUse<'a>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,9 +96,9 @@ pub struct EnrolmentCa {
 /// [`PkiError::is_loss`], [`PkiError::Issue`] and [`PkiError::TimeOutOfBounds`].
 pub fn keep_enrolment_ca(
     stored: Option<&SecretData>,
-    wish: &EnrolmentWish<'_>,
+    wish: &EnrolmentCaSpec<'_>,
     now: Timestamp,
-) -> Result<Kept<EnrolmentCa>, PkiError> {
+) -> Result<ReconciledCa<EnrolmentCa>, PkiError> {
     let stored = stored.filter(|data| !data.is_empty());
     let stored = wish.in_use.usable(stored.map(EnrolmentCa::read))?;
     let replaced = wish.in_use.check(stored.as_ref().map(EnrolmentCa::listed), wish.retire, now)?;
@@ -120,7 +122,7 @@ pub fn keep_enrolment_ca(
     }
     if wish.is_founded && wish.counter > ca.state.counter && !ca.is_rotating() {
         let next = make(wish.cluster_name, now)?;
-        news.push(News::Started(vec![id(ENROLMENT, &next.certificate)]));
+        news.push(RotationEvent::Started(vec![id(ENROLMENT, &next.certificate)]));
         (ca.next, ca.state.next) = (Some(next), Some(wish.counter));
     }
     ca.state.lifetime_seconds = ca.state.lifetime_seconds.max(wish.lifetime.as_secs());
@@ -128,8 +130,8 @@ pub fn keep_enrolment_ca(
         old.until.is_some_and(|until| until <= now.as_second() || wish.retire.contains(&old.id))
     };
     let dropped: Vec<_> = ca.state.retired.extract_if(.., leaves).map(|old| old.id).collect();
-    news.extend((!dropped.is_empty()).then_some(News::Retired(dropped)));
-    Ok(Kept { authority: ca, issued, news, problem: None })
+    news.extend((!dropped.is_empty()).then_some(RotationEvent::Retired(dropped)));
+    Ok(ReconciledCa { authority: ca, issued, news, problem: None })
 }
 
 impl EnrolmentCa {
@@ -190,18 +192,18 @@ impl EnrolmentCa {
 
     /// All CAs: next, issuing and retired.
     #[must_use]
-    pub fn listed(&self) -> Vec<Listed> {
-        let list = |pair: &KeyPairPem, standing, counter| Listed {
+    pub fn listed(&self) -> Vec<ListedCa> {
+        let list = |pair: &KeyPairPem, standing, counter| ListedCa {
             id: id(ENROLMENT, &pair.certificate),
             standing,
             counter,
             until: None,
         };
-        let next = self.next.iter().map(|next| list(next, Standing::Next, self.state.next));
-        let current = list(&self.current, Standing::Current, Some(self.state.counter));
-        let old = self.state.retired.iter().map(|old| Listed {
+        let next = self.next.iter().map(|next| list(next, CaStage::Next, self.state.next));
+        let current = list(&self.current, CaStage::Current, Some(self.state.counter));
+        let old = self.state.retired.iter().map(|old| ListedCa {
             id: old.id.clone(),
-            standing: Standing::Retiring,
+            standing: CaStage::Retiring,
             counter: None,
             until: old.until.and_then(|at| Timestamp::from_second(at).ok()),
         });
@@ -246,7 +248,7 @@ impl EnrolmentCa {
     }
 
     /// Why a broker is not ready for the next step.
-    fn lack_of(&self, seen: Option<&Seen>) -> Option<&'static str> {
+    fn lack_of(&self, seen: Option<&BrokerTlsState>) -> Option<&'static str> {
         let Some(seen) = seen else { return self.is_rotating().then_some("does not answer") };
         if seen.enrolment_ca.is_none() {
             let lack =
@@ -264,10 +266,10 @@ impl EnrolmentCa {
         (seen.enrolment_ca != own).then_some("does not enrol with the new CA yet")
     }
 
-    fn step(&self, now: Timestamp) -> (Self, News) {
+    fn step(&self, now: Timestamp) -> (Self, RotationEvent) {
         let mut after = self.clone();
         if let Some((next, counter)) = after.next.take().zip(after.state.next.take()) {
-            let news = News::Switched(vec![id(ENROLMENT, &next.certificate)]);
+            let news = RotationEvent::Switched(vec![id(ENROLMENT, &next.certificate)]);
             let certificate = std::mem::replace(&mut after.current, next).certificate;
             let old = Retired { id: id(ENROLMENT, &certificate), until: None, certificate };
             after.state.retired.push(old);
@@ -279,7 +281,7 @@ impl EnrolmentCa {
         for old in &mut after.state.retired {
             old.until.get_or_insert(until.as_second());
         }
-        (after, News::Served)
+        (after, RotationEvent::Served)
     }
 }
 

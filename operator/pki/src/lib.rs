@@ -17,56 +17,61 @@
 
 mod adopt;
 mod authority;
-mod brought;
+mod ca_loss;
+mod ca_validation;
 mod certificate;
 mod chain;
 mod crl;
 mod dates;
 mod der;
-mod device_request;
+mod device_csr;
+mod dry_run;
 mod enrolment;
 mod ensure;
 mod error;
-mod fitness;
-mod given;
+mod external_ca;
 mod hierarchy;
-mod in_use;
-mod keep;
-mod layout;
+mod internal_certificates;
 mod leaf;
-mod own_leaves;
-mod personal;
+mod parent_ca;
+mod personal_certificate;
 mod purpose;
+mod reconcile_ca;
 mod renewal;
-mod retired;
+mod retired_ca;
 mod rotation;
+mod secret_layout;
+mod secret_validation;
 mod signing;
-mod trial;
-mod trusted;
 
 pub use adopt::{ForeignRoot, adopt_root};
 pub use authority::{Authority, AuthorityRequest, ensure_authority};
+pub use ca_loss::{CasInUse, loss_id};
 pub use certificate::{CertificateFacts, KeyPairPem};
 pub use chain::{check_client_chain, check_renewed_chain, check_server_chain, public_key_of};
 pub use crl::{CrlEntry, Crls, ensure_crls};
 pub use dates::{CertificateDates, certificate_dates, next_updates, revocation_list_dates};
-pub use device_request::{Curve, DeviceRequest, ensure_requested_leaf};
-pub use enrolment::{EnrolmentCa, EnrolmentWish, keep_enrolment_ca};
+pub use device_csr::{Curve, DeviceRequest, ensure_requested_leaf};
+pub use enrolment::{EnrolmentCa, EnrolmentCaSpec, keep_enrolment_ca};
 pub use ensure::{Ensured, IssueReason, SecretData};
 pub use error::PkiError;
-pub use given::{given_authority, have_one_source};
+pub use external_ca::{given_authority, have_one_source};
 pub use hierarchy::Counters;
-pub use in_use::{InUse, loss_id};
-pub use keep::{Kept, Source, Stored, Wish, keep_authority};
-pub use layout::is_authority_entry;
+pub use internal_certificates::InternalCertificates;
 pub use leaf::{Leaf, LeafRequest, ensure_leaf};
-pub use own_leaves::OwnLeaves;
-pub use personal::{Holder, SigningRequest, sign_personal};
+pub use personal_certificate::{Holder, SigningRequest, sign_personal};
 pub use purpose::Purpose;
+pub use reconcile_ca::{CaSecrets, CaSpec, ReconciledCa, Source, keep_authority};
 pub use renewal::renew_at;
-pub use retired::{Listed, Standing};
-pub use rotation::{Broker, Facts, News, Phase, Progress, Seen, advance_rotation, trust_digest};
-pub use trusted::{check_certificates, check_enrolment_ca, check_pem, check_revocation_lists};
+pub use retired_ca::{CaStage, ListedCa};
+pub use rotation::{
+    Broker, BrokerTlsState, Phase, Progress, RotationEvent, RotationInputs, advance_rotation,
+    trust_digest,
+};
+pub use secret_layout::is_authority_entry;
+pub use secret_validation::{
+    check_certificates, check_enrolment_ca, check_pem, check_revocation_lists,
+};
 
 #[cfg(test)]
 mod authority_test;

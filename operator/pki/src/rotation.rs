@@ -28,7 +28,7 @@ pub(crate) const OLD_CAS_STAY: &str = "old CAs remain trusted until their certif
 
 /// A broker's TLS state: fingerprints of its leaves, and digests of its trust bundles.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct BrokerTlsState {
     /// The server certificate.
     pub server: Option<String>,
     /// The peer certificate.
@@ -51,12 +51,12 @@ pub struct Broker {
     /// Its name.
     pub name: String,
     /// `None` if the broker is unreachable.
-    pub seen: Option<Seen>,
+    pub seen: Option<BrokerTlsState>,
 }
 
 /// The inputs to a rotation step, other than the CAs.
 #[derive(Debug, Clone, Copy)]
-pub struct Facts<'a> {
+pub struct RotationInputs<'a> {
     /// Every broker.
     pub brokers: &'a [Broker],
     /// The leaves in the Secrets of the brokers and of the operator, PEM. `None` unless all of
@@ -85,7 +85,7 @@ pub enum Phase {
 
 /// A completed rotation step, with the IDs of the affected CAs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum News {
+pub enum RotationEvent {
     /// Next CAs were added to the bundles.
     Started(Vec<String>),
     /// The next CAs were removed before they issued anything.
@@ -100,7 +100,7 @@ pub enum News {
     Replaced,
 }
 
-impl News {
+impl RotationEvent {
     /// The reason of its Event.
     #[must_use]
     pub fn reason(&self) -> &'static str {
@@ -115,7 +115,7 @@ impl News {
     }
 }
 
-impl fmt::Display for News {
+impl fmt::Display for RotationEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Started(ids) => write!(f, "CA rotation started: trusting {}", ids.join(", ")),
@@ -140,7 +140,7 @@ pub struct Progress<T = Authority> {
     /// The brokers that it waits for.
     pub waiting_for: Vec<String>,
     /// The CAs to store, if a step is due.
-    pub step: Option<(T, News)>,
+    pub step: Option<(T, RotationEvent)>,
 }
 
 /// The digest that a broker reports for a trust bundle.
@@ -155,7 +155,7 @@ pub fn trust_digest(pem: &str) -> String {
 /// [`PkiError::Issue`] or [`PkiError::TimeOutOfBounds`]: the cross-certificate can't be made.
 pub fn advance_rotation(
     authority: &Authority,
-    facts: &Facts<'_>,
+    facts: &RotationInputs<'_>,
     now: Timestamp,
 ) -> Result<Progress, PkiError> {
     let phase = match &authority.next {
@@ -189,16 +189,20 @@ pub fn advance_rotation(
     let mut after = authority.clone();
     after.revision = after.revision.saturating_add(1);
     let news = if phase == Phase::Trusting {
-        News::Switched(after.switch(now)?)
+        RotationEvent::Switched(after.switch(now)?)
     } else {
         after.end_reissue(facts.leaf_lifetime_max, now);
-        News::Served
+        RotationEvent::Served
     };
     Ok(Progress { phase, message: news.to_string(), waiting_for, step: Some((after, news)) })
 }
 
 /// The brokers that are not ready for the next step, each with the reason.
-fn behind(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<(String, String)> {
+fn behind(
+    authority: &Authority,
+    facts: &RotationInputs<'_>,
+    phase: Phase,
+) -> Vec<(String, String)> {
     let digest = |purpose| Some(trust_digest(&authority.trust_bundle_pem(purpose)));
     let (client, admin, peer) =
         (digest(Purpose::Client), digest(Purpose::Admin), digest(Purpose::Peer));
@@ -209,7 +213,7 @@ fn behind(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<(String
                 && is_issued_by(authority, purpose, leaf)
         })
     };
-    let lacks = |seen: Option<&Seen>| {
+    let lacks = |seen: Option<&BrokerTlsState>| {
         let Some(seen) = seen.filter(|seen| seen.peer_trust.is_some()) else {
             return authority.is_rotating().then_some("does not answer");
         };
@@ -231,7 +235,11 @@ fn is_issued_by(authority: &Authority, purpose: Purpose, leaf: &str) -> bool {
 }
 
 /// The user action required before the next CAs can issue.
-fn user_must(authority: &Authority, next: &Hierarchy, facts: &Facts<'_>) -> Option<String> {
+fn user_must(
+    authority: &Authority,
+    next: &Hierarchy,
+    facts: &RotationInputs<'_>,
+) -> Option<String> {
     let root = next.root_id();
     let is_verifiable = root == authority.current.root_id()
         || authority.can_cross_sign(next)
@@ -250,7 +258,7 @@ pub(crate) fn must_retire(oldest: &str) -> String {
 }
 
 /// The status messages while no step is pending.
-fn at_rest(authority: &Authority, facts: &Facts<'_>, phase: Phase) -> Vec<String> {
+fn at_rest(authority: &Authority, facts: &RotationInputs<'_>, phase: Phase) -> Vec<String> {
     let mut said = Vec::new();
     if phase == Phase::Retiring {
         said.push(OLD_CAS_STAY.to_owned());

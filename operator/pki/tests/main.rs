@@ -1,6 +1,6 @@
 //! Integration tests for CAs, their rotation and CRLs.
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
-mod outside_input;
+mod external_input;
 mod rotation;
 mod signed_crl;

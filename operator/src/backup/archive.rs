@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::keys::PrivateKeys;
-use super::{Pieces, encryption};
+use super::{ByteStream, encryption};
 
 const MAGIC: &[u8] = b"DUNLIN-ARCHIVE";
 const FORMAT: u16 = 1;
@@ -42,7 +42,7 @@ pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Option<T> {
 }
 
 /// Builds an archive from identities and a broker backup.
-pub(super) fn join(identities: &Identities, state: Pieces) -> Pieces {
+pub(super) fn join(identities: &Identities, state: ByteStream) -> ByteStream {
     let packed = pack(identities);
     let length = u32::try_from(packed.len()).unwrap_or(u32::MAX);
     let mut front = [MAGIC, &FORMAT.to_le_bytes(), &length.to_le_bytes(), &packed].concat();
@@ -50,7 +50,7 @@ pub(super) fn join(identities: &Identities, state: Pieces) -> Pieces {
     prepend(front.into(), state)
 }
 
-pub(super) fn prepend(first: Bytes, rest: Pieces) -> Pieces {
+pub(super) fn prepend(first: Bytes, rest: ByteStream) -> ByteStream {
     futures::stream::iter([Ok(first)]).chain(rest).boxed()
 }
 
@@ -61,9 +61,9 @@ pub(super) fn damaged(how: &str) -> Failure {
 
 /// The reverse of [`join`], after decryption. A broker's bare backup has no identities.
 pub(crate) async fn split(
-    pieces: Pieces,
+    pieces: ByteStream,
     keys: &PrivateKeys,
-) -> Result<(Option<Identities>, Pieces), Failure> {
+) -> Result<(Option<Identities>, ByteStream), Failure> {
     let (mut read, mut pieces) = (BytesMut::new(), encryption::open(pieces, keys).await?);
     fill(&mut read, &mut pieces, FRONT_BYTES).await?;
     let Some(mut numbers) = read.strip_prefix(MAGIC) else {
@@ -90,7 +90,7 @@ pub(crate) async fn split(
 
 pub(super) async fn fill(
     read: &mut BytesMut,
-    pieces: &mut Pieces,
+    pieces: &mut ByteStream,
     bytes: usize,
 ) -> Result<(), Failure> {
     while read.len() < bytes {
@@ -102,7 +102,7 @@ pub(super) async fn fill(
 
 /// Reads an archive to its end and verifies both checksums.
 pub(super) async fn check(
-    pieces: Pieces,
+    pieces: ByteStream,
     keys: &PrivateKeys,
 ) -> Result<(Option<Identities>, BackupHeader), Failure> {
     let refused =
@@ -125,12 +125,12 @@ mod tests {
 
     use super::*;
 
-    fn pieces(bytes: &[u8]) -> Pieces {
+    fn pieces(bytes: &[u8]) -> ByteStream {
         let all: Vec<_> = bytes.chunks(7).map(Bytes::copy_from_slice).map(Ok).collect();
         futures::stream::iter(all).boxed()
     }
 
-    async fn check(pieces: Pieces) -> Result<(Option<Identities>, BackupHeader), Failure> {
+    async fn check(pieces: ByteStream) -> Result<(Option<Identities>, BackupHeader), Failure> {
         super::check(pieces, &PrivateKeys::in_files(&[])).await
     }
 

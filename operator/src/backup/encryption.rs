@@ -9,9 +9,9 @@ use futures::{AsyncReadExt as _, StreamExt as _, TryStreamExt as _};
 use operator_core::backup::{Failure, Reason};
 use parking_lot::Mutex;
 
-use super::Pieces;
+use super::ByteStream;
 use super::archive::{damaged, fill, prepend};
-use super::keys::{PrivateKeys, Seal};
+use super::keys::{EncryptionKeys, PrivateKeys};
 
 const MAGIC: &[u8] = b"age-encryption.org/";
 const ARMOR: &[u8] = b"-----BEGIN AGE";
@@ -36,7 +36,7 @@ impl Write for Written {
 }
 
 /// Encrypts `plain`. If that stream fails, the final chunk is never written.
-pub(super) fn encrypt(plain: Pieces, seal: &Seal) -> Result<Pieces, Failure> {
+pub(super) fn encrypt(plain: ByteStream, seal: &EncryptionKeys) -> Result<ByteStream, Failure> {
     let failed = |error| Reason::JobFailed.because(format!("cannot encrypt: {error}"));
     let written = Written::default();
     let writer = seal.encryptor()?.wrap_output(written.clone()).map_err(failed)?;
@@ -56,7 +56,7 @@ pub(super) fn encrypt(plain: Pieces, seal: &Seal) -> Result<Pieces, Failure> {
 }
 
 /// Returns the plaintext of an archive, decrypting it if necessary.
-pub(super) async fn open(pieces: Pieces, keys: &PrivateKeys) -> Result<Pieces, Failure> {
+pub(super) async fn open(pieces: ByteStream, keys: &PrivateKeys) -> Result<ByteStream, Failure> {
     let (mut read, mut pieces) = (BytesMut::new(), pieces.fuse().boxed());
     fill(&mut read, &mut pieces, MAGIC.len()).await?;
     if read.starts_with(ARMOR) {

@@ -14,9 +14,9 @@ use operator_core::backup::{Failure, Reason};
 use operator_core::user::SecretData;
 use serde_json::json;
 
-use super::Pieces;
+use super::ByteStream;
 use super::encryption::{encrypt, open};
-use super::keys::{PrivateKeys, Seal};
+use super::keys::{EncryptionKeys, PrivateKeys};
 
 /// One whole chunk and a little.
 const PLAIN: &[u8] = &[b'p'; (64 << 10) + 100];
@@ -41,20 +41,20 @@ fn keys(files: &[&[u8]]) -> PrivateKeys {
     PrivateKeys::of(Some(&spec(&[], Some("keys"))), |_| secret(files))
 }
 
-fn seal(recipients: &[&str]) -> Result<Seal, Failure> {
-    Seal::of(Some(&spec(recipients, None)), |_| None).map(Option::unwrap)
+fn seal(recipients: &[&str]) -> Result<EncryptionKeys, Failure> {
+    EncryptionKeys::of(Some(&spec(recipients, None)), |_| None).map(Option::unwrap)
 }
 
-fn pieces(bytes: &[u8]) -> Pieces {
+fn pieces(bytes: &[u8]) -> ByteStream {
     let all: Vec<_> = bytes.chunks(1000).map(Bytes::copy_from_slice).map(Ok).collect();
     futures::stream::iter(all).boxed()
 }
 
-async fn whole(pieces: Pieces) -> Result<Vec<u8>, Failure> {
+async fn whole(pieces: ByteStream) -> Result<Vec<u8>, Failure> {
     Ok(pieces.try_collect::<Vec<_>>().await?.concat())
 }
 
-async fn sealed(plain: &[u8], seal: &Seal) -> Vec<u8> {
+async fn sealed(plain: &[u8], seal: &EncryptionKeys) -> Vec<u8> {
     whole(encrypt(pieces(plain), seal).unwrap()).await.unwrap()
 }
 
@@ -124,9 +124,9 @@ async fn key_files_may_have_comments_marks_and_any_line_ends() {
 fn a_key_that_is_malformed_or_does_not_fit_gives_no_seal_and_is_not_repeated() {
     let ((public, private), folder) = (pair(), tempfile::tempdir().unwrap());
     let named = |file: &str| {
-        Seal::of(Some(&spec(&[&public], Some("keys"))), |_| secret(&[file.as_bytes()]))
+        EncryptionKeys::of(Some(&spec(&[&public], Some("keys"))), |_| secret(&[file.as_bytes()]))
     };
-    let given = |value: &str| Seal::for_arguments(&[value.to_owned()]);
+    let given = |value: &str| EncryptionKeys::for_arguments(&[value.to_owned()]);
     let in_file = |text: &str| {
         let path = folder.path().join("recipients");
         std::fs::write(&path, text).unwrap();

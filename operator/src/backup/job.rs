@@ -14,8 +14,8 @@ use operator_core::backup::{Failure, Reason, Series};
 use serde::{Deserialize, Serialize};
 
 use super::archive::unpack;
-use super::keys::{PrivateKeys, Seal};
-use super::role::Role;
+use super::iam_role::Role;
+use super::keys::{EncryptionKeys, PrivateKeys};
 use super::store::ArchiveStore;
 use super::tasks::{self, BackUp};
 use crate::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
@@ -43,14 +43,14 @@ pub struct JobArgs {
 /// The operator's instructions for a Job. They hold no secret.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Order {
+pub(crate) struct JobInput {
     destination: Destination,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     encryption: Option<Encryption>,
     task: Task,
 }
 
-impl Order {
+impl JobInput {
     pub(crate) fn new(spec: &MqttBackupSpec, task: Task) -> Self {
         Self { destination: spec.destination.clone(), encryption: spec.encryption.clone(), task }
     }
@@ -81,7 +81,7 @@ pub(super) async fn run(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<ArchiveReport>, Failure> {
     let failed = |cause: String| Reason::JobFailed.because(cause);
-    let order: Order = serde_json::from_str(&args.order).map_err(|error| {
+    let order: JobInput = serde_json::from_str(&args.order).map_err(|error| {
         failed(format!("cannot parse the task ({error}): Jobs must use the operator's own image"))
     })?;
     if args.encrypted && order.encryption.is_none() {
@@ -104,7 +104,7 @@ pub(super) async fn run(
             let identities = unpack(&packed);
             let identities =
                 identities.ok_or_else(|| failed("the identities are unreadable".into()))?;
-            let seal = Seal::of(encryption, key_files)?;
+            let seal = EncryptionKeys::of(encryption, key_files)?;
             backup.run(&store, seal.as_ref(), &admin()?, &identities).await.map(Some)
         }
         Task::Fetch { series, source, namespace, cluster } => {

@@ -113,12 +113,12 @@ fn private_keys(
 }
 
 /// The recipients of a new archive, and the private keys used to verify it.
-pub struct Seal {
+pub struct EncryptionKeys {
     recipients: Vec<Public>,
     pub(super) reader: PrivateKeys,
 }
 
-impl Seal {
+impl EncryptionKeys {
     /// Loads the keys of an MqttBackup; `None` only if encryption is disabled.
     pub(crate) fn of(
         encryption: Option<&Encryption>,

@@ -11,16 +11,16 @@ use operator_api::MqttBackup;
 use operator_api::backup::ArchiveReport;
 use operator_api::cluster::FoundedFrom;
 use operator_api::latest::MqttCluster;
-use operator_core::backup::{Failure, Handover, Identities, Reason, status};
+use operator_core::backup::{Failure, Identities, IdentityImport, Reason, status};
 use operator_core::cluster::ClusterNames;
 use operator_core::user::SecretData;
 use tokio::time::{Instant, sleep};
 
-use super::keys::{PrivateKeys, Seal};
+use super::keys::{EncryptionKeys, PrivateKeys};
 use super::store::ArchiveStore;
-use super::{archive, folder, tasks};
+use super::{archive, directory, tasks};
 use crate::broker_admin::{BrokerEndpoint, HttpsAdmin};
-use crate::kubernetes::backup::remote;
+use crate::kubernetes::backup::manual;
 use crate::local::backup as local;
 
 const LOOK: Duration = Duration::from_millis(250);
@@ -42,7 +42,7 @@ pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 impl Platform {
     async fn secret(&self, namespace: &str, name: &str) -> Result<SecretData, Failure> {
         let found = match self {
-            Self::Kubernetes(client) => remote::secret(client, namespace, name).await?,
+            Self::Kubernetes(client) => manual::secret(client, namespace, name).await?,
             Self::Local(state) => local::secret(state, namespace, name)?,
         };
         Ok(found.unwrap_or_default())
@@ -50,7 +50,7 @@ impl Platform {
 
     async fn backup(&self, namespace: &str, name: &str) -> Result<MqttBackup, Failure> {
         let found = match self {
-            Self::Kubernetes(client) => remote::get(client, namespace, name).await?,
+            Self::Kubernetes(client) => manual::get(client, namespace, name).await?,
             Self::Local(state) => local::backup(state, namespace, name)?,
         };
         let missing = format!("namespace {namespace} has no MqttBackup {name}: apply one first");
@@ -90,7 +90,7 @@ async fn identities(platform: &Platform, cluster: &MqttCluster) -> Result<Identi
         return Err(Reason::ClusterNotReady.because(message));
     }
     let users = match platform {
-        Platform::Kubernetes(client) => remote::users(client, &namespace, &name).await?,
+        Platform::Kubernetes(client) => manual::users(client, &namespace, &name).await?,
         Platform::Local(state) => local::users(state, &namespace, &name)?,
     };
     let id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
@@ -108,7 +108,7 @@ pub struct NewFile<'a> {
     /// The file path.
     pub path: &'a Path,
     /// Its keys; `None` leaves it unencrypted.
-    pub seal: Option<&'a Seal>,
+    pub seal: Option<&'a EncryptionKeys>,
 }
 
 /// Archives `cluster`, including private keys, to a new file with mode 0600, and verifies it.
@@ -161,7 +161,7 @@ pub async fn run_now(
     check_spec(&platform.backup(namespace, name).await?)?;
     let request = Timestamp::now().to_string();
     match platform {
-        Platform::Kubernetes(client) => remote::request(client, namespace, name, &request).await?,
+        Platform::Kubernetes(client) => manual::request(client, namespace, name, &request).await?,
         Platform::Local(state) => local::request(state, namespace, name, &request)?,
     }
     let mut deadline = Instant::now() + REACTS_WITHIN;
@@ -200,10 +200,10 @@ pub async fn prepare_restore(
     allow_foreign: bool,
 ) -> Result<(), Failure> {
     let (own, archive) = (full_name(cluster), file.display().to_string());
-    let checked = archive::check(folder::read(file).await?, keys).await;
+    let checked = archive::check(directory::read(file).await?, keys).await;
     let (identities, _) = checked.map_err(|failure| failure.within(&archive))?;
     let is_awaited =
-        cluster.status.as_ref().is_some_and(operator_core::backup::founding::is_awaited);
+        cluster.status.as_ref().is_some_and(operator_core::backup::restore::is_awaited);
     if cluster.spec.founded_from != FoundedFrom::Backup || !is_awaited {
         return Err(Reason::ClusterNotReady.because(format!(
             "MqttCluster {own} is not awaiting a backup, and a restore never replaces data: create \
@@ -218,9 +218,9 @@ pub async fn prepare_restore(
             identities.cluster
         )));
     }
-    let handover = Handover { source: None, archive, identities, restored_at: None };
+    let handover = IdentityImport { source: None, archive, identities, restored_at: None };
     match platform {
-        Platform::Kubernetes(client) => remote::hand_over(client, cluster, &handover).await?,
+        Platform::Kubernetes(client) => manual::hand_over(client, cluster, &handover).await?,
         Platform::Local(state) => local::hand_over(state, cluster, &handover)?,
     }
     let (names, in_force) =

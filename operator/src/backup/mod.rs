@@ -4,13 +4,13 @@
 //! [`manual`] for a file. The state is streamed and never held in memory.
 
 pub(crate) mod archive;
+mod directory;
 mod encryption;
-mod folder;
 mod https;
+mod iam_role;
 pub mod job;
 pub mod keys;
 pub mod manual;
-mod role;
 mod s3;
 pub(crate) mod store;
 pub(crate) mod tasks;
@@ -18,11 +18,11 @@ pub(crate) mod tasks;
 #[cfg(test)]
 mod encryption_test;
 #[cfg(test)]
-mod role_test;
+mod iam_role_test;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use operator_core::backup::Failure;
 
 /// An archive as a byte stream, which ends at the first error.
-type Pieces = BoxStream<'static, Result<Bytes, Failure>>;
+type ByteStream = BoxStream<'static, Result<Bytes, Failure>>;

@@ -19,9 +19,9 @@ use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::time::timeout;
 
-use super::Pieces;
+use super::ByteStream;
 use super::https::{self, ANSWER_WITHIN};
-use super::role::Role;
+use super::iam_role::Role;
 use crate::error_chain::chain;
 use crate::http_client::HttpClient;
 
@@ -127,7 +127,7 @@ impl Bucket {
         Err(Reason::DestinationFailed.because(message))
     }
 
-    pub(super) async fn read(&self, name: &str) -> Result<Pieces, Failure> {
+    pub(super) async fn read(&self, name: &str) -> Result<ByteStream, Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.get_object(Some(&credentials), &key);
         let response = self.send(call("s3:GetObject", &action), Bytes::new()).await?;
@@ -140,7 +140,7 @@ impl Bucket {
         Ok(pieces.map_err(move |cause: String| broken(&spec, cause)).boxed())
     }
 
-    pub(super) async fn write(&self, name: &str, pieces: Pieces) -> Result<(), Failure> {
+    pub(super) async fn write(&self, name: &str, pieces: ByteStream) -> Result<(), Failure> {
         let (key, credentials) = (self.spec.folder() + name, self.credentials().await?);
         let action = self.signer.create_multipart_upload(Some(&credentials), &key);
         let text = self.ask(call("s3:PutObject", &action), Bytes::new()).await?;
@@ -158,7 +158,7 @@ impl Bucket {
         written
     }
 
-    async fn upload(&self, key: &str, id: &str, pieces: Pieces) -> Result<(), Failure> {
+    async fn upload(&self, key: &str, id: &str, pieces: ByteStream) -> Result<(), Failure> {
         let (mut pieces, mut pending, mut etags) = (pieces.fuse(), BytesMut::new(), Vec::new());
         for number in 1..u16::MAX {
             while pending.len() < part_bytes(number)

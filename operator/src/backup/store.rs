@@ -6,9 +6,9 @@ use operator_api::backup::Destination;
 use operator_core::backup::Failure;
 use operator_core::user::SecretData;
 
-use super::role::Role;
+use super::iam_role::Role;
 use super::s3::Bucket;
-use super::{Pieces, folder};
+use super::{ByteStream, directory};
 
 /// A flat set of named archives.
 pub(crate) enum ArchiveStore {
@@ -32,29 +32,29 @@ impl ArchiveStore {
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Failure> {
         match self {
-            Self::Folder(path) => folder::list(path).await,
+            Self::Folder(path) => directory::list(path).await,
             Self::Bucket(bucket) => bucket.list().await,
         }
     }
 
-    pub(super) async fn read(&self, name: &str) -> Result<Pieces, Failure> {
+    pub(super) async fn read(&self, name: &str) -> Result<ByteStream, Failure> {
         match self {
-            Self::Folder(path) => folder::read(&path.join(name)).await,
+            Self::Folder(path) => directory::read(&path.join(name)).await,
             Self::Bucket(bucket) => bucket.read(name).await,
         }
     }
 
     /// Writes an archive atomically.
-    pub(super) async fn write(&self, name: &str, pieces: Pieces) -> Result<(), Failure> {
+    pub(super) async fn write(&self, name: &str, pieces: ByteStream) -> Result<(), Failure> {
         match self {
-            Self::Folder(path) => folder::write(&path.join(name), pieces).await,
+            Self::Folder(path) => directory::write(&path.join(name), pieces).await,
             Self::Bucket(bucket) => bucket.write(name, pieces).await,
         }
     }
 
     pub(super) async fn remove(&self, name: &str) -> Result<(), Failure> {
         match self {
-            Self::Folder(path) => folder::remove(&path.join(name)).await,
+            Self::Folder(path) => directory::remove(&path.join(name)).await,
             Self::Bucket(bucket) => bucket.remove(name).await,
         }
     }

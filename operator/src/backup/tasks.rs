@@ -10,17 +10,19 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::ArchiveReport;
 use operator_api::cluster::BackupSource;
-use operator_core::backup::{At, ENCRYPTED_SUFFIX, Failure, Handover, Identities, Reason, Series};
+use operator_core::backup::{
+    ArchiveSelector, ENCRYPTED_SUFFIX, Failure, Identities, IdentityImport, Reason, Series,
+};
 use operator_core::cluster::status::short_revision;
 use operator_core::condition::whole_seconds;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::folder::PARTIAL;
-use super::keys::{PrivateKeys, Seal};
+use super::directory::PARTIAL;
+use super::keys::{EncryptionKeys, PrivateKeys};
 use super::manual::Progress;
 use super::store::ArchiveStore;
-use super::{Pieces, archive, encryption};
+use super::{ByteStream, archive, encryption};
 use crate::broker_admin::{AdminError, BrokerAdmin as _, BrokerEndpoint, HttpsAdmin};
 
 /// NetworkPolicies admit a new pod with a delay, and a broker writes one backup at a time.
@@ -44,7 +46,7 @@ impl BackUp {
     pub(crate) async fn run(
         &self,
         store: &ArchiveStore,
-        seal: Option<&Seal>,
+        seal: Option<&EncryptionKeys>,
         admin: &HttpsAdmin,
         identities: &Identities,
     ) -> Result<ArchiveReport, Failure> {
@@ -74,9 +76,9 @@ impl BackUp {
 /// Writes an archive and reads it back. An archive that fails the check is removed.
 pub(super) async fn write(
     store: &ArchiveStore,
-    seal: Option<&Seal>,
+    seal: Option<&EncryptionKeys>,
     name: &str,
-    pieces: Pieces,
+    pieces: ByteStream,
     revision: String,
     at: Timestamp,
 ) -> Result<ArchiveReport, Failure> {
@@ -97,7 +99,7 @@ pub(super) async fn write(
     Ok(ArchiveReport { name: name.to_owned(), at, bytes, revision })
 }
 
-pub(super) fn counted(pieces: Pieces, progress: Progress) -> Pieces {
+pub(super) fn counted(pieces: ByteStream, progress: Progress) -> ByteStream {
     let mut bytes = 0;
     let count = move |piece: &bytes::Bytes| {
         bytes += piece.len() as u64;
@@ -129,7 +131,7 @@ where
 pub(super) async fn open_state(
     admin: &HttpsAdmin,
     brokers: &[BrokerEndpoint],
-) -> Result<(String, Pieces), Failure> {
+) -> Result<(String, ByteStream), Failure> {
     let rank = |s: &BrokerStatus| (s.raft.role == Role::Leader, s.ready, s.raft.term);
     let attempt = || async move {
         let questions: Vec<_> = brokers.iter().map(|broker| admin.status(broker)).collect();
@@ -150,8 +152,8 @@ pub(crate) async fn fetch(
     keys: &PrivateKeys,
     series: &Series,
     source: &BackupSource,
-) -> Result<Handover, Failure> {
-    let (at, listing) = (At::parse(source.at.as_deref())?, store.list().await?);
+) -> Result<IdentityImport, Failure> {
+    let (at, listing) = (ArchiveSelector::parse(source.at.as_deref())?, store.list().await?);
     let name = series.pick(&listing, &at)?;
     let (identities, _) =
         archive::check(store.read(name).await?, keys).await.map_err(|mut failure| {
@@ -174,7 +176,7 @@ pub(crate) async fn fetch(
              foundedFrom.backup.cluster to {found}"
         )));
     }
-    Ok(Handover {
+    Ok(IdentityImport {
         source: Some(source.clone()),
         archive: name.to_owned(),
         identities,

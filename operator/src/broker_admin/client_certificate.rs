@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use broker_certificates::{PairFault, ServerCheck, Trust, client_config, pem};
+use broker_certificates::{KeyPairError, ServerCheck, Trust, client_config, pem};
 use operator_pki::SecretData;
 use rustls::ClientConfig;
 
@@ -28,7 +28,7 @@ pub enum IdentityError {
     #[error("cannot use the operator's certificate")]
     Tls {
         /// The cause.
-        source: PairFault,
+        source: KeyPairError,
     },
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn tls_config(
             .ok_or(IdentityError::Entry { entry: name, problem: "it is missing".to_owned() })
     };
     let damaged = |entry: &'static str| {
-        move |error: pem::Unusable| IdentityError::Entry { entry, problem: error.reason }
+        move |error: pem::PemFileError| IdentityError::Entry { entry, problem: error.reason }
     };
     let read = |name| pem::certificates(Path::new(name), entry(name)?).map_err(damaged(name));
     let trust = Trust::strict(&read("ca.crt")?).map_err(|fault| IdentityError::Entry {

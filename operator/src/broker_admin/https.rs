@@ -10,7 +10,7 @@ use http_body_util::Full;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::question::Question;
+use super::request::AdminRequest;
 use super::{AdminError, AdminIdentity, BrokerEndpoint, Dial, Tcp};
 use crate::http_client::HttpClient;
 
@@ -52,7 +52,7 @@ impl HttpsAdmin {
         path: impl Into<String>,
     ) -> Result<T, AdminError> {
         let question =
-            Question::new(broker, Method::GET, path, READ_TIMEOUT + self.client.dial.detour());
+            AdminRequest::new(broker, Method::GET, path, READ_TIMEOUT + self.client.dial.detour());
         question.decode(&self.ask(&question, Bytes::new()).await?)
     }
 
@@ -67,7 +67,7 @@ impl HttpsAdmin {
         body: &B,
     ) -> Result<T, AdminError> {
         let timeout = CHANGE_TIMEOUT + self.client.dial.detour();
-        let question = Question::new(broker, Method::POST, path, timeout);
+        let question = AdminRequest::new(broker, Method::POST, path, timeout);
         let body =
             serde_json::to_vec(body).map_err(|error| question.malformed(error.to_string()))?;
         question.decode(&self.ask(&question, body.into()).await?)
@@ -77,7 +77,7 @@ impl HttpsAdmin {
     pub(crate) async fn relay(&self, broker: &BrokerEndpoint, request: &Request<Bytes>) -> Outcome {
         let timeout = CHANGE_TIMEOUT + self.client.dial.detour();
         let path = request.uri().to_string();
-        let mut question = Question::new(broker, request.method().clone(), path, timeout);
+        let mut question = AdminRequest::new(broker, request.method().clone(), path, timeout);
         question.headers.clone_from(request.headers());
         self.ask(&question, request.body().clone()).await
     }
@@ -88,7 +88,7 @@ impl HttpsAdmin {
     /// [`AdminError`]: the broker can't be reached, or it refuses.
     pub async fn metrics(&self, broker: &BrokerEndpoint) -> Result<String, AdminError> {
         let timeout = READ_TIMEOUT + self.client.dial.detour();
-        let question = Question::new(broker, Method::GET, path::METRICS, timeout);
+        let question = AdminRequest::new(broker, Method::GET, path::METRICS, timeout);
         let answer = self.ask(&question, Bytes::new()).await?;
         if !answer.status().is_success() {
             return Err(question.refused(&answer));
@@ -96,12 +96,12 @@ impl HttpsAdmin {
         Ok(String::from_utf8_lossy(answer.body()).into_owned())
     }
 
-    async fn ask(&self, question: &Question, body: Bytes) -> Outcome {
+    async fn ask(&self, question: &AdminRequest, body: Bytes) -> Outcome {
         let answered = tokio::time::timeout(question.timeout, self.exchange(question, body)).await;
         answered.map_err(|_| question.timed_out())?
     }
 
-    async fn exchange(&self, question: &Question, body: Bytes) -> Outcome {
+    async fn exchange(&self, question: &AdminRequest, body: Bytes) -> Outcome {
         let request = question.request("application/json", Full::new(body))?;
         let response = self.client.send(&question.broker, request).await;
         question.read(response.map_err(|error| question.broken(error))?).await

@@ -3,13 +3,13 @@
 //! The controllers and local mode use the [`BrokerAdmin`] trait. [`HttpsAdmin`] implements it for
 //! real brokers, and tests use in-memory fakes.
 
+mod backup_transfer;
 mod client_certificate;
 mod error;
 mod https;
 #[cfg(test)]
 mod https_test;
-mod question;
-mod transfer;
+mod request;
 
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerStatus, DemoteRequest, DiagnosisReport,
@@ -24,14 +24,14 @@ use futures::future::BoxFuture;
 use serde::de::IgnoredAny;
 
 pub use crate::http_client::dial::{Dial, Endpoint as BrokerEndpoint, Tcp, Wire};
+pub use backup_transfer::BackupStream;
 pub(crate) use client_certificate::tls_config;
 pub use client_certificate::{AdminIdentity, IdentityError};
 pub use error::AdminError;
 pub use https::HttpsAdmin;
-pub use transfer::BackupStream;
 
 /// The future of an admin API response.
-pub type Answer<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
+pub type AdminFuture<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
 
 /// Declares [`BrokerAdmin`] and implements it for [`HttpsAdmin`]. Each row is a `POST` to a path.
 macro_rules! calls {
@@ -40,33 +40,33 @@ macro_rules! calls {
         /// time; a cancelled change may still take effect.
         pub trait BrokerAdmin: Send + Sync {
             /// Returns the broker's status.
-            fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus>;
+            fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, BrokerStatus>;
             /// Returns the applied policy revision and the bucket digests.
-            fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests>;
+            fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, PolicyDigests>;
             /// The keys of one bucket.
             fn policy_bucket<'a>(&'a self, broker: &'a BrokerEndpoint, bucket: BucketIndex)
-                -> Answer<'a, BucketKeys>;
+                -> AdminFuture<'a, BucketKeys>;
             $($(#[$doc])*
             fn $name<'a>(&'a self, broker: &'a BrokerEndpoint, request: &'a $request)
-                -> Answer<'a, $answer>;)*
+                -> AdminFuture<'a, $answer>;)*
         }
 
         impl BrokerAdmin for HttpsAdmin {
-            fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus> {
+            fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, BrokerStatus> {
                 Box::pin(self.get(broker, path::STATUS))
             }
 
-            fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests> {
+            fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, PolicyDigests> {
                 Box::pin(self.get(broker, path::POLICY_DIGESTS))
             }
 
             fn policy_bucket<'a>(&'a self, broker: &'a BrokerEndpoint, bucket: BucketIndex)
-                -> Answer<'a, BucketKeys> {
+                -> AdminFuture<'a, BucketKeys> {
                 Box::pin(self.get(broker, format!("{}/{bucket}", path::POLICY_BUCKETS)))
             }
 
             $(fn $name<'a>(&'a self, broker: &'a BrokerEndpoint, request: &'a $request)
-                -> Answer<'a, $answer> {
+                -> AdminFuture<'a, $answer> {
                 Box::pin(self.post(broker, path::$path, request))
             })*
         }

@@ -133,9 +133,9 @@ pub(super) enum Command {
     /// Print the audit trail of access changes and denied requests.
     Audit(super::audit::AuditArgs),
     /// Write a user's identity, sessions, messages and audit entries as JSON.
-    Export(super::person::ExportArgs),
+    Export(super::personal_data::ExportArgs),
     /// Erase a user's identity, sessions and messages. This can't be undone: try --dry-run first.
-    Forget(super::person::ForgetArgs),
+    Forget(super::personal_data::ForgetArgs),
     /// Print your name and role in the brokers' admin API.
     Whoami,
     /// Create, list and revoke tokens for the admin API.
@@ -166,7 +166,7 @@ pub(super) struct StatusArgs {
 pub(super) struct WhyArgs {
     #[arg(num_args = 0..=2, help = format!(
         "NAME, KIND/NAME or KIND NAME. The kinds are {} [default: the cluster]",
-        super::why::kind_words("and")
+        super::explain::kind_words("and")
     ))]
     pub(super) object: Vec<String>,
 }

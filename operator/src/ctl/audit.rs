@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::brokers::Brokers;
-use super::output::{Answer, write_entry};
+use super::output::{CommandOutput, write_entry};
 use super::session::Session;
 use crate::args::duration;
 use crate::broker_admin::BrokerEndpoint;
@@ -42,7 +42,7 @@ pub(super) struct AuditArgs {
     follow: bool,
 }
 
-pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<Answer> {
+pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<CommandOutput> {
     let mut source = connect(session).await?;
     let mut query = AuditQuery {
         after: args.after,
@@ -76,7 +76,7 @@ pub(super) async fn audit(session: &Session, args: &AuditArgs) -> Result<Answer>
             source = connect(session).await.unwrap_or(source);
         };
     }
-    Ok(Answer::STREAMED)
+    Ok(CommandOutput::STREAMED)
 }
 
 async fn connect(session: &Session) -> Result<(Brokers, BrokerEndpoint)> {

@@ -11,10 +11,10 @@ use serde_json::json;
 use super::args::{BackupArgs, RestoreArgs};
 use super::brokers::{Brokers, leads};
 use super::certificate;
-use super::output::{Answer, file_name, relative};
+use super::output::{CommandOutput, file_name, relative};
 use super::platform::Platform;
 use super::session::Session;
-use crate::backup::keys::{PrivateKeys, Seal};
+use crate::backup::keys::{EncryptionKeys, PrivateKeys};
 use crate::backup::manual::{self, NewFile};
 
 fn platform(session: &Session) -> Result<manual::Platform> {
@@ -32,15 +32,15 @@ fn counting(session: &Session, step: String) -> manual::Progress {
     Arc::new(move |bytes| progress.say(&format!("{step}: {}", HumanBytes(bytes))))
 }
 
-pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answer> {
+pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<CommandOutput> {
     let platform = platform(session)?;
     if let Some(name) = &args.run {
         session.progress.say(&format!("waiting for the MqttBackup {name}"));
         let archive = manual::run_now(&platform, &session.namespace, name).await?;
         let line = format!("{name} wrote {} ({})", archive.name, HumanBytes(archive.bytes));
-        return Ok(Answer::done(&line, json!({"backup": name, "archive": archive})));
+        return Ok(CommandOutput::done(&line, json!({"backup": name, "archive": archive})));
     }
-    let seal = Seal::for_arguments(&args.encrypt_to)?;
+    let seal = EncryptionKeys::for_arguments(&args.encrypt_to)?;
     let (ending, advice) = match seal {
         Some(_) => ("backup.age", "It is encrypted: a restore needs the private key"),
         None => ("backup", "It contains keys and passwords: keep it safe"),
@@ -58,10 +58,10 @@ pub(super) async fn backup(session: &Session, args: &BackupArgs) -> Result<Answe
     let archive = manual::save(&platform, &cluster, &brokers.admin, broker, new, progress).await?;
     let (file, size) = (file.display().to_string(), HumanBytes(archive.bytes));
     let line = format!("wrote and checked {file} ({size}). {advice}");
-    Ok(Answer::done(&line, json!({"file": file, "archive": archive})))
+    Ok(CommandOutput::done(&line, json!({"file": file, "archive": archive})))
 }
 
-pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Answer> {
+pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<CommandOutput> {
     let cluster = session.cluster(args.name.as_deref()).await?;
     let name = cluster.name_any();
     session.progress.say("checking the archive, and restoring the CA and the credentials");
@@ -78,5 +78,5 @@ pub(super) async fn restore(session: &Session, args: &RestoreArgs) -> Result<Ans
     let line = format!(
         "restored the state from {age}. The other brokers are joining: {command} status {name}"
     );
-    Ok(Answer::done(&line, json!(restored)))
+    Ok(CommandOutput::done(&line, json!(restored)))
 }

@@ -137,7 +137,7 @@ impl Brokers {
             );
             Ok((broker, raft))
         });
-        let mut current = Answers::of(answers)?.given;
+        let mut current = Responses::of(answers)?.given;
         current.sort_by_key(|(_, raft)| Reverse((leads(raft), raft.last_applied_index)));
         Ok(current)
     }
@@ -169,22 +169,22 @@ impl Brokers {
         &self,
         path: &str,
         body: &(impl Serialize + Sync),
-    ) -> Result<Answers<(String, T)>> {
+    ) -> Result<Responses<(String, T)>> {
         let asked = self.all.iter().map(|broker| async move {
             Ok((broker.name.clone(), self.ask(broker, path, body).await?))
         });
-        Answers::of(join_all(asked).await)
+        Responses::of(join_all(asked).await)
     }
 }
 
 /// Responses from several brokers.
-pub(super) struct Answers<T> {
+pub(super) struct Responses<T> {
     pub(super) given: Vec<T>,
     /// The errors of the brokers that did not respond.
     pub(super) missing: Vec<String>,
 }
 
-impl<T> Answers<T> {
+impl<T> Responses<T> {
     /// Fails if no broker answered.
     pub(super) fn of(all: impl IntoIterator<Item = Result<T>>) -> Result<Self> {
         let (mut given, mut missing) = (Vec::new(), Vec::new());

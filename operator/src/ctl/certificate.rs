@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use k8s_openapi::api::rbac::v1::ClusterRole;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt as _};
-use operator_core::access::{self, LOGIN_ROLE_SELECTOR};
+use operator_core::admin_login::{self, LOGIN_ROLE_SELECTOR};
 use operator_core::cluster::names::ClusterNames;
 use operator_pki::{SecretData, SigningRequest};
 use tokio::time::{Instant, sleep};
@@ -61,7 +61,7 @@ async fn personal(
     wait: Duration,
 ) -> Result<SecretData> {
     let (api, key) = (Api::all(client.clone()), SigningRequest::new()?);
-    let request = access::request(namespace, cluster, &key.pem);
+    let request = admin_login::request(namespace, cluster, &key.pem);
     let params = PostParams::default();
     let create = async {
         match api.create(&params, &request).await {
@@ -74,7 +74,7 @@ async fn personal(
     let started = Instant::now();
     while started.elapsed() < wait {
         sleep(LOOK.max(started.elapsed() / 8)).await;
-        if let Some(outcome) = access::outcome(&in_time(api.get(&name)).await?) {
+        if let Some(outcome) = admin_login::outcome(&in_time(api.get(&name)).await?) {
             let chain = String::from_utf8_lossy(outcome.map_err(|why| anyhow!("{why}"))?);
             return key.secret_data(&chain).context("the operator's response contains no CA");
         }

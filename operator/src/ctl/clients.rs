@@ -10,12 +10,12 @@ use indicatif::HumanBytes;
 use serde_json::json;
 
 use super::args::{ClientsArgs, DisconnectArgs};
-use super::brokers::{Answers, Brokers};
-use super::output::{Answer, columns, facts, or_dash, relative, sections};
+use super::brokers::{Brokers, Responses};
+use super::output::{CommandOutput, columns, facts, or_dash, relative, sections};
 use super::session::Session;
 use crate::local::table::span;
 
-pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<Answer> {
+pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<CommandOutput> {
     let cluster = session.cluster_of(args.broker.as_deref()).await?;
     let mut brokers = Brokers::of(session, &cluster).await?;
     if let Some(client_id) = &args.client_id {
@@ -45,7 +45,7 @@ pub(super) async fn clients(session: &Session, args: &ClientsArgs) -> Result<Ans
     } else if list.more > 0 {
         text += &format!("… and {} more: use --search, or --limit 0 for all\n", list.more);
     }
-    Ok(Answer {
+    Ok(CommandOutput {
         text,
         json: json!({"clients": list.clients, "more": list.more, "gaps": gaps}),
         is_yes: true,
@@ -78,7 +78,7 @@ async fn list(
                 ClientQuery { offline_durable: query.offline_durable && at == 0, ..query.clone() };
             async move { brokers.ask(broker, path::CLIENTS_LIST, &query).await }
         });
-        let answers = Answers::of(join_all(asked).await)?;
+        let answers = Responses::of(join_all(asked).await)?;
         gaps.extend(answers.missing);
         gaps.dedup();
         let mut page = ClientPage::new(&query);
@@ -114,7 +114,7 @@ fn absent(fact: &str, missing: &[String]) -> anyhow::Error {
     }
 }
 
-async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Result<Answer> {
+async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Result<CommandOutput> {
     let request = ClientRequest { client_id: client_id.to_owned() };
     let mut answers =
         brokers.ask_all::<Option<ClientDetail>>(path::CLIENTS_DESCRIBE, &request).await?;
@@ -146,7 +146,7 @@ async fn describe(session: &Session, brokers: &Brokers, client_id: &str) -> Resu
         columns(["SUBSCRIPTION", "QOS", "NO LOCAL", "RETAIN AS PUBLISHED"], filters),
         columns(["OLDEST QUEUED", "QOS", "PAYLOAD", "EXPIRES"], queue),
     ]);
-    Ok(Answer { text, json: json!(detail), is_yes: true })
+    Ok(CommandOutput { text, json: json!(detail), is_yes: true })
 }
 
 fn session_facts(detail: &ClientDetail) -> String {
@@ -186,7 +186,7 @@ fn session_facts(detail: &ClientDetail) -> String {
     facts(lines)
 }
 
-pub(super) async fn disconnect(session: &Session, args: &DisconnectArgs) -> Result<Answer> {
+pub(super) async fn disconnect(session: &Session, args: &DisconnectArgs) -> Result<CommandOutput> {
     let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
     let id = &args.client_id;
     let request = DisconnectRequest { client_id: id.clone(), drop_will: args.no_will };
@@ -196,5 +196,5 @@ pub(super) async fn disconnect(session: &Session, args: &DisconnectArgs) -> Resu
         found.ok_or_else(|| absent(&format!("{id:?} is not connected"), &answers.missing))?;
     let line =
         format!("disconnected {id:?} from {broker}; to prevent reconnects, suspend its MqttUser");
-    Ok(Answer::done(&line, json!({"client_id": id, "broker": broker})))
+    Ok(CommandOutput::done(&line, json!({"client_id": id, "broker": broker})))
 }

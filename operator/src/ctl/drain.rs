@@ -9,13 +9,13 @@ use serde_json::json;
 
 use super::args::DrainArgs;
 use super::brokers::Brokers;
-use super::output::{Answer, or_dash};
+use super::output::{CommandOutput, or_dash};
 use super::session::Session;
 use crate::broker_admin::BrokerAdmin as _;
 
 const LOOK: Duration = Duration::from_millis(250);
 
-pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Answer> {
+pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<CommandOutput> {
     let name = &args.broker;
     let cluster = session.cluster_of(Some(name)).await?;
     let brokers = Brokers::of(session, &cluster).await?;
@@ -49,7 +49,7 @@ pub(super) async fn drain(session: &Session, args: &DrainArgs) -> Result<Answer>
             session.command()
         ),
     };
-    Ok(Answer::done(&line, json!({"broker": name, "drain": status})))
+    Ok(CommandOutput::done(&line, json!({"broker": name, "drain": status})))
 }
 
 async fn check(brokers: &Brokers, args: &DrainArgs) -> Result<()> {

@@ -8,7 +8,7 @@ use operator_core::cluster::names::ClusterNames;
 use serde_json::{Value, json};
 
 use super::args::{PluginArgs, TopCommand};
-use super::output::Answer;
+use super::output::CommandOutput;
 use super::platform::Platform;
 use super::progress::Progress;
 use super::session::Session;
@@ -16,7 +16,7 @@ use super::session::Session;
 const CORE: &str = "/api/v1/namespaces/iot";
 const OURS: &str = "/apis/mqtt.dunlin.io/v1alpha1/namespaces";
 
-async fn run(api: &MockApi, line: &str) -> anyhow::Result<Answer> {
+async fn run(api: &MockApi, line: &str) -> anyhow::Result<CommandOutput> {
     let args = PluginArgs::try_parse_from(format!("kubectl-mqtt {line}").split(' '))?.ctl;
     let TopCommand::Cluster(command) = args.command else { panic!("{line} needs no cluster") };
     let session = Session {
@@ -65,7 +65,7 @@ async fn why_follows_a_cluster_to_its_volumes_and_pods() {
     let event = json!({"type": "Warning", "reason": "ProvisioningFailed", "message": "no class",
         "involvedObject": {"kind": "PersistentVolumeClaim", "name": "data-fleet-1"}});
     put(&api, &format!("{CORE}/events/a"), event);
-    let Answer { text, is_yes, .. } = run(&api, "why mqc fleet").await.unwrap();
+    let CommandOutput { text, is_yes, .. } = run(&api, "why mqc fleet").await.unwrap();
     for line in [
         "1. broker/fleet-1: its volume is not bound: ProvisioningFailed: no class",
         "Next: kubectl -n iot describe pvc data-fleet-1",
@@ -88,7 +88,7 @@ async fn a_user_who_may_only_read_our_kinds_gets_the_whole_status() {
         json!({"spec": spec, "status": {"last": last}}),
     );
     api.refuse("GET /api/v1");
-    let Answer { text, json, is_yes } = run(&api, "status").await.unwrap();
+    let CommandOutput { text, json, is_yes } = run(&api, "status").await.unwrap();
     for part in
         ["iot/fleet is Healthy", "Leader", "queues 40%", "VersionChanged", "d ago (2.00 KiB)"]
     {
@@ -113,7 +113,7 @@ async fn a_cluster_is_not_healthy_while_nobody_renews_the_operators_lease() {
     for (holder, year, runs) in [("a", 9000, true), ("a", 2000, false), ("", 9000, false)] {
         renew(holder, year);
         for line in ["status", "status -A"] {
-            let Answer { text, is_yes, .. } = run(&api, line).await.unwrap();
+            let CommandOutput { text, is_yes, .. } = run(&api, line).await.unwrap();
             assert_eq!((is_yes, text.contains("no operator is running")), (runs, !runs), "{text}");
         }
     }
@@ -129,7 +129,7 @@ async fn a_cluster_is_not_healthy_while_nobody_renews_the_operators_lease() {
         ("status", "is Healthy (the operator was not checked)"),
         ("status -A", "the operator was not checked"),
     ] {
-        let Answer { text, is_yes, .. } = run(&api, line).await.unwrap();
+        let CommandOutput { text, is_yes, .. } = run(&api, line).await.unwrap();
         assert!(is_yes && text.contains(part), "{text}");
     }
 }

@@ -9,16 +9,16 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::args::LogsArgs;
-use super::brokers::{Answers, broker_names};
+use super::brokers::{Responses, broker_names};
 use super::log_source::{Excerpt, Line, LogSource};
-use super::output::{Answer, write_entry};
+use super::output::{CommandOutput, write_entry};
 use super::session::Session;
 
 const TAIL_DEFAULT: u32 = 100;
 /// Delay before reopening a log.
 const PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<Answer> {
+pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<CommandOutput> {
     let mut sources = sources(session, args).await?;
     let default_tail = (args.since.is_none() && args.grep.is_none()).then_some(TAIL_DEFAULT);
     let excerpt = Excerpt {
@@ -31,7 +31,7 @@ pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<Answer> {
         let lines = source.read(excerpt).await.with_context(|| source.name.clone())?;
         Ok((source.name.clone(), lines))
     });
-    let read = Answers::of(join_all(read).await)?;
+    let read = Responses::of(join_all(read).await)?;
     session.progress.stop();
     read.missing.iter().for_each(|gap| session.progress.note(gap));
     let all =
@@ -40,7 +40,7 @@ pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<Answer> {
     all.sort_by_key(|(_, line)| line.at);
     for (name, line) in all {
         if !print(session, args, name, line)? {
-            return Ok(Answer::STREAMED);
+            return Ok(CommandOutput::STREAMED);
         }
     }
     if args.follow {
@@ -48,7 +48,7 @@ pub(super) async fn logs(session: &Session, args: &LogsArgs) -> Result<Answer> {
             .await
             .0?;
     }
-    Ok(Answer::STREAMED)
+    Ok(CommandOutput::STREAMED)
 }
 
 async fn sources(session: &Session, args: &LogsArgs) -> Result<Vec<LogSource>> {

@@ -1,35 +1,37 @@
 //! `kubectl mqtt` and `mqtt-operator ctl`: the commands for a running cluster. IO.
 //!
 //! `platform` reads objects from an API server or a state directory, and `brokers` connects to the
-//! brokers. Each command returns an `Answer`. Diagnosis and redaction logic is in
+//! brokers. Each command returns an `CommandOutput`. Diagnosis and redaction logic is in
 //! `operator_core::diagnosis`.
 
+mod access_check;
 mod args;
 mod audit;
 mod backup;
 mod brokers;
-mod can;
+mod bug_report;
 mod certificate;
 mod clients;
-mod complete;
+mod completion;
 mod console;
+mod diagnostics;
 mod drain;
-mod evidence;
+mod explain;
 mod extension;
+mod failover;
 mod files;
 #[cfg(test)]
 mod kubernetes_test;
-mod lasting;
+mod live_view;
 mod log_source;
-mod login;
 mod logs;
-mod messages;
+mod mqtt_connect;
 mod output;
-mod person;
+mod personal_data;
 mod platform;
 mod progress;
+mod pub_sub;
 mod rebalance;
-mod report;
 mod revoke;
 mod roles;
 mod rule;
@@ -38,8 +40,6 @@ mod session;
 mod status;
 mod stream;
 mod trace;
-mod view;
-mod why;
 
 use std::process::ExitCode;
 
@@ -48,7 +48,7 @@ use clap::Parser as _;
 
 pub use self::args::CtlArgs;
 use self::args::{Command, PluginArgs};
-use self::output::{Answer, printable_lines};
+use self::output::{CommandOutput, printable_lines};
 use self::session::Session;
 
 /// The exit status for errors. 1 means a negative result.
@@ -74,8 +74,8 @@ pub fn main(args: &CtlArgs) -> ExitCode {
 pub fn plugin_main() -> ExitCode {
     // The whole process uses one provider, and this is the first call.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    match complete::requested_words() {
-        Some(words) => finish(complete::print_candidates(&words)),
+    match completion::requested_words() {
+        Some(words) => finish(completion::print_candidates(&words)),
         None => finish(run(&PluginArgs::parse().ctl, Program::Plugin)),
     }
 }
@@ -95,7 +95,7 @@ fn finish(command: impl Future<Output = Result<bool>>) -> ExitCode {
 
 async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
     let command = match &args.command {
-        args::TopCommand::Completion { shell } => return complete::print_script(*shell, program),
+        args::TopCommand::Completion { shell } => return completion::print_script(*shell, program),
         args::TopCommand::Rule(command) => {
             let answer = rule::rule(Session::open(&args.global, program), command).await?;
             return answer.print(args.global.output == args::Format::Json);
@@ -117,26 +117,26 @@ async fn run(args: &CtlArgs, program: Program) -> Result<bool> {
     answer?.print(session.is_json)
 }
 
-async fn answer(session: &Session, command: &Command) -> Result<Answer> {
+async fn answer(session: &Session, command: &Command) -> Result<CommandOutput> {
     match command {
         Command::Status(args) => status::status(session, args).await,
-        Command::Why(args) => why::why(session, args).await,
-        Command::Can(args) => can::can(session, args).await,
+        Command::Why(args) => explain::why(session, args).await,
+        Command::Can(args) => access_check::can(session, args).await,
         Command::Console(args) => console::console(session, args).await,
         Command::Trace(args) => trace::trace(session, args).await,
         Command::Clients(args) => clients::clients(session, args).await,
         Command::Disconnect(args) => clients::disconnect(session, args).await,
         Command::Revoke(args) => revoke::revoke(session, args).await,
-        Command::Publish(args) => messages::publish(session, args).await,
-        Command::Subscribe(args) => messages::subscribe(session, args).await,
+        Command::Publish(args) => pub_sub::publish(session, args).await,
+        Command::Subscribe(args) => pub_sub::subscribe(session, args).await,
         Command::Drain(args) => drain::drain(session, args).await,
         Command::Rebalance(args) => rebalance::rebalance(session, args).await,
         Command::Backup(args) => backup::backup(session, args).await,
         Command::Restore(args) => backup::restore(session, args).await,
-        Command::Report(args) => report::report(session, args).await,
+        Command::Report(args) => bug_report::report(session, args).await,
         Command::Audit(args) => audit::audit(session, args).await,
-        Command::Export(args) => person::export(session, args).await,
-        Command::Forget(args) => person::forget(session, args).await,
+        Command::Export(args) => personal_data::export(session, args).await,
+        Command::Forget(args) => personal_data::forget(session, args).await,
         Command::Logs(args) => logs::logs(session, args).await,
         Command::DeadLetters(command) => rule::dead_letters(session, command).await,
         Command::Stream(command) => stream::stream(session, command).await,

@@ -11,7 +11,7 @@ use crate::local::table;
 
 /// The result of a command, in both formats.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct CommandOutput {
     pub(super) text: String,
     /// `Null` if the command has printed its output already.
     pub(super) json: Value,
@@ -19,7 +19,7 @@ pub(super) struct Answer {
     pub(super) is_yes: bool,
 }
 
-impl Answer {
+impl CommandOutput {
     pub(super) const STREAMED: Self = Self { text: String::new(), json: Value::Null, is_yes: true };
 
     /// A success in one line.

@@ -16,8 +16,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::args;
-use crate::kubernetes::{Stored, data_of};
-use crate::local::StateFolder;
+use crate::kubernetes::{RawObject, data_of};
+use crate::local::StateReader;
 
 /// Timeout for API server requests.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ pub(super) fn resource<K: Kind>() -> ApiResource {
 pub(super) enum Platform {
     Kubernetes(Client),
     /// Local mode, which has no built-in Kubernetes kinds.
-    Local(StateFolder),
+    Local(StateReader),
 }
 
 impl Platform {
@@ -164,7 +164,7 @@ async fn list(client: &Client, path: String, labels: &str) -> Result<Vec<Value>>
 
 async fn read(client: &Client, request: http::Request<Vec<u8>>) -> Result<Option<Value>> {
     in_time(async {
-        match client.request::<Stored>(request).await {
+        match client.request::<RawObject>(request).await {
             Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
             answer => answer.map(|stored| Some(stored.json)),
         }

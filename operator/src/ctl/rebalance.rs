@@ -10,12 +10,12 @@ use serde_json::json;
 
 use super::args::RebalanceArgs;
 use super::brokers::Brokers;
-use super::output::Answer;
+use super::output::CommandOutput;
 use super::session::Session;
 
 const LOOK: Duration = Duration::from_millis(250);
 
-pub(super) async fn rebalance(session: &Session, args: &RebalanceArgs) -> Result<Answer> {
+pub(super) async fn rebalance(session: &Session, args: &RebalanceArgs) -> Result<CommandOutput> {
     let cluster = session.cluster(args.name.as_deref()).await?;
     let brokers = Brokers::of(session, &cluster).await?;
     let clients_per_second = args.rate.unwrap_or(cluster.spec.rollout.clients_moved_per_second);
@@ -77,9 +77,12 @@ fn moved(statuses: &[BrokerStatus]) -> u64 {
     statuses.iter().filter_map(|status| status.moves.as_ref()).map(|moves| moves.moved).sum()
 }
 
-fn answer(what: &str, is_even: bool, statuses: &[BrokerStatus], moved: u64) -> Answer {
+fn answer(what: &str, is_even: bool, statuses: &[BrokerStatus], moved: u64) -> CommandOutput {
     let one = |status: &BrokerStatus| json!({"name": status.name, "clients": status.connections});
     let brokers: Vec<_> = statuses.iter().map(one).collect();
     let json = json!({"even": is_even, "moved": moved, "message": what, "brokers": brokers});
-    Answer { is_yes: is_even, ..Answer::done(&format!("{what}: {}", spread(statuses)), json) }
+    CommandOutput {
+        is_yes: is_even,
+        ..CommandOutput::done(&format!("{what}: {}", spread(statuses)), json)
+    }
 }

@@ -13,16 +13,16 @@ use clap::{ArgGroup, Args};
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_core::cluster::names::ClusterNames;
-use operator_pki::{OwnLeaves, Purpose};
+use operator_pki::{InternalCertificates, Purpose};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::json;
 
 use super::brokers::Brokers;
 use super::certificate;
-use super::output::{Answer, columns, or_dash, relative};
+use super::output::{CommandOutput, columns, or_dash, relative};
 use super::session::Session;
-use crate::pass::revocation::{BATCH, certificates_of, key_in};
+use crate::reconcile::revocation::{BATCH, certificates_of, key_in};
 
 /// Maximum file size, enough for over 100,000 certificates.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -54,7 +54,7 @@ fn reason() -> impl TypedValueParser<Value = Reason> {
     })
 }
 
-pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answer> {
+pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<CommandOutput> {
     if args.list {
         return list(session).await;
     }
@@ -88,7 +88,8 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     let cluster = session.cluster(user.as_ref().map(|user| &*user.spec.cluster_ref.name)).await?;
     let name = cluster.name_any();
     let identity = certificate::best(session, &name).await?;
-    let own = OwnLeaves::new(&name, identity.get("tls.crt").map_or(&[][..], Vec::as_slice));
+    let own =
+        InternalCertificates::new(&name, identity.get("tls.crt").map_or(&[][..], Vec::as_slice));
     for (file, blocks) in &files {
         if let Some((purpose, holder)) = blocks.iter().find_map(|der| own.find(der)) {
             bail!("cannot use {}: {}", file.display(), instead(purpose, &holder, &name));
@@ -99,7 +100,7 @@ pub(super) async fn revoke(session: &Session, args: &RevokeArgs) -> Result<Answe
     let mut json = json!(revoked);
     json["certificates"] = json!(certificates);
     let text = summary(&certificates, revoked, user.as_ref());
-    Ok(Answer { is_yes: revoked.enforced, ..Answer::done(&text, json) })
+    Ok(CommandOutput { is_yes: revoked.enforced, ..CommandOutput::done(&text, json) })
 }
 
 /// Advice for a compromised certificate that is not subject to revocation checks.
@@ -212,7 +213,7 @@ fn of_file(file: &Path, reason: Reason) -> Result<(Vec<Revocation>, Vec<Certific
     Ok(found.into_iter().unzip())
 }
 
-async fn list(session: &Session) -> Result<Answer> {
+async fn list(session: &Session) -> Result<CommandOutput> {
     let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
     let (broker, mut list) = (brokers.newest().await?, List::default());
     loop {
@@ -241,5 +242,5 @@ async fn list(session: &Session) -> Result<Answer> {
         0 => text,
         count => format!("{text}revoked keys, which are not signed again: {count}\n"),
     };
-    Ok(Answer { text, json: json!({"items": entries, "keys": keys}), is_yes: true })
+    Ok(CommandOutput { text, json: json!({"items": entries, "keys": keys}), is_yes: true })
 }

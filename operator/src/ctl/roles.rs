@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::brokers::Brokers;
-use super::output::{Answer, columns, facts, relative};
+use super::output::{CommandOutput, columns, facts, relative};
 use super::session::Session;
 
 /// The role displayed for a locked-out certificate.
@@ -67,13 +67,13 @@ pub(super) fn role() -> impl TypedValueParser<Value = AdminRole> {
     names.try_map(|name| name.parse::<AdminRole>())
 }
 
-pub(super) async fn whoami(session: &Session) -> Result<Answer> {
+pub(super) async fn whoami(session: &Session) -> Result<CommandOutput> {
     let caller: WhoAmI = read(session, path::WHOAMI).await?;
     let text = facts([("Name", caller.name.clone()), ("Role", caller.role.to_string())]);
-    Ok(Answer { text, json: json!(caller), is_yes: true })
+    Ok(CommandOutput { text, json: json!(caller), is_yes: true })
 }
 
-pub(super) async fn token(session: &Session, command: &TokenCommand) -> Result<Answer> {
+pub(super) async fn token(session: &Session, command: &TokenCommand) -> Result<CommandOutput> {
     match command {
         TokenCommand::Create { name, role, lifetime } => {
             let request =
@@ -81,7 +81,7 @@ pub(super) async fn token(session: &Session, command: &TokenCommand) -> Result<A
             let created: TokenCreated = ask(session, path::TOKENS, &request).await?;
             let end = relative(created.summary.expires_at);
             session.progress.note(&format!("the token expires {end}, and can't be shown again"));
-            Ok(Answer::done(&created.token, json!(created)))
+            Ok(CommandOutput::done(&created.token, json!(created)))
         }
         TokenCommand::List => {
             let tokens: Vec<TokenSummary> = read(session, path::TOKENS).await?;
@@ -98,7 +98,7 @@ pub(super) async fn token(session: &Session, command: &TokenCommand) -> Result<A
     }
 }
 
-pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Result<Answer> {
+pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Result<CommandOutput> {
     let word = |role: Option<AdminRole>| role.map_or(NO_ROLE, AdminRole::as_str);
     match command {
         BindingCommand::Set { name, role, lock_out } => {
@@ -123,9 +123,9 @@ pub(super) async fn binding(session: &Session, command: &BindingCommand) -> Resu
     }
 }
 
-fn list(what: &str, table: String, items: &[impl Serialize]) -> Answer {
+fn list(what: &str, table: String, items: &[impl Serialize]) -> CommandOutput {
     let text = if items.is_empty() { format!("there are no {what}\n") } else { table };
-    Answer { text, json: json!({"items": items}), is_yes: true }
+    CommandOutput { text, json: json!({"items": items}), is_yes: true }
 }
 
 async fn change(
@@ -133,14 +133,14 @@ async fn change(
     path: &str,
     body: &(impl Serialize + Sync),
     line: String,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     let changed: RoleChanged = ask(session, path, body).await?;
     if !changed.enforced {
         session
             .progress
             .note("a broker has not confirmed the change; it will apply it when it catches up");
     }
-    Ok(Answer::done(&line, json!(changed)))
+    Ok(CommandOutput::done(&line, json!(changed)))
 }
 
 async fn read<T: DeserializeOwned>(session: &Session, path: &str) -> Result<T> {

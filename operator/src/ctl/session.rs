@@ -15,7 +15,7 @@ use super::args::{Format, GlobalArgs};
 use super::brokers::broker_names;
 use super::platform::{Kind, Platform};
 use super::progress::Progress;
-use crate::local::StateFolder;
+use crate::local::StateReader;
 
 /// The values that every command needs.
 pub(super) struct Session {
@@ -35,7 +35,7 @@ impl Session {
         let default_state = (program == Program::Operator && !names_kubernetes)
             .then(|| PathBuf::from(std::env::var_os("DUNLIN_STATE").unwrap_or(".dunlin".into())));
         let (platform, namespace) = match args.state.clone().or(default_state) {
-            Some(state) => (Platform::Local(StateFolder::open(&state)?), "default".to_owned()),
+            Some(state) => (Platform::Local(StateReader::open(&state)?), "default".to_owned()),
             None => {
                 let config = config(args).await.context("cannot load the kubeconfig")?;
                 let namespace = config.default_namespace.clone();

@@ -12,8 +12,8 @@ use operator_core::diagnosis::{BrokerEvidence, Evidence, Health, Overview, Sympt
 use serde_json::json;
 
 use super::args::StatusArgs;
-use super::evidence::{self, Gaps};
-use super::output::{Answer, columns, facts, or_dash, printable, relative, sections};
+use super::diagnostics::{self, Gaps};
+use super::output::{CommandOutput, columns, facts, or_dash, printable, relative, sections};
 use super::session::Session;
 use crate::local::table::span;
 
@@ -24,7 +24,7 @@ const MESSAGE_SHOWN: usize = 80;
 /// Shown next to the health state if the user cannot read the operator's Lease.
 const UNCHECKED: &str = "the operator was not checked";
 
-pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answer> {
+pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<CommandOutput> {
     if args.all_namespaces || args.name.is_none() && session.chosen.is_none() {
         let namespace = (!args.all_namespaces).then_some(&*session.namespace);
         let clusters = session.platform.list::<MqttCluster>(namespace, "").await?;
@@ -33,7 +33,7 @@ pub(super) async fn status(session: &Session, args: &StatusArgs) -> Result<Answe
         }
     }
     let cluster = session.cluster(args.name.as_deref()).await?;
-    let (evidence, gaps) = evidence::collect(session, cluster).await;
+    let (evidence, gaps) = diagnostics::collect(session, cluster).await;
     gaps.tell(session);
     Ok(screen(&evidence, &gaps))
 }
@@ -43,7 +43,7 @@ async fn overview(
     session: &Session,
     namespace: Option<&str>,
     clusters: Vec<MqttCluster>,
-) -> Answer {
+) -> CommandOutput {
     let mut gaps = Gaps::default();
     let all_backups = session.platform.dependents(Kind::of::<MqttBackup>(), namespace).await;
     let all_backups = gaps.note("backups", all_backups).unwrap_or_default();
@@ -53,9 +53,9 @@ async fn overview(
             backup.metadata.namespace == cluster.namespace() && backup.cluster == cluster.name_any()
         });
         let dependents = own.cloned().collect();
-        all.push(Evidence { dependents, ..evidence::of_object(session, cluster) });
+        all.push(Evidence { dependents, ..diagnostics::of_object(session, cluster) });
     }
-    evidence::add_operators(session, &mut all, &mut gaps).await;
+    diagnostics::add_operators(session, &mut all, &mut gaps).await;
     gaps.tell(session);
     let mut all: Vec<_> = all.iter().map(|seen| (Overview::of(seen, &gaps.0), seen)).collect();
     all.sort_by_key(|(it, _)| (it.diagnosis.health, it.diagnosis.symptoms.is_empty()));
@@ -78,7 +78,7 @@ async fn overview(
     });
     let heads = ["NAMESPACE", "NAME", "HEALTH", "BROKERS", "CLIENTS", "VERSION", "BACKUP", "FIRST"];
     let items: Vec<_> = all.iter().map(|(overview, _)| overview).collect();
-    Answer {
+    CommandOutput {
         text: if all.is_empty() {
             "there is no MqttCluster\n".into()
         } else {
@@ -94,7 +94,7 @@ pub(super) fn shortened(text: &str) -> String {
     end.map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
-pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> Answer {
+pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> CommandOutput {
     let overview = Overview::of(evidence, &gaps.0);
     let Overview { namespace, name, diagnosis, status, .. } = &overview;
     let mut symptoms = numbered(diagnosis.symptoms.iter().take(SYMPTOMS_SHOWN));
@@ -111,7 +111,7 @@ pub(super) fn screen(evidence: &Evidence, gaps: &Gaps) -> Answer {
         plan_table(status.iter().flat_map(|status| &status.plan)),
     ]);
     let is_yes = diagnosis.health == Health::Healthy;
-    Answer { text, json: json!(overview), is_yes }
+    CommandOutput { text, json: json!(overview), is_yes }
 }
 
 pub(super) fn numbered<'a>(symptoms: impl Iterator<Item = &'a Symptom>) -> String {

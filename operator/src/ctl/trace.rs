@@ -11,10 +11,10 @@ use jiff::Timestamp;
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::lasting::Lasting;
-use super::output::{Answer, or_dash, write_entry};
+use super::failover::FailoverClient;
+use super::live_view::View;
+use super::output::{CommandOutput, or_dash, write_entry};
 use super::session::Session;
-use super::view::View;
 
 #[derive(Debug, Args)]
 pub(super) struct TraceArgs {
@@ -35,8 +35,8 @@ pub(super) struct TraceArgs {
     timeout: Option<Duration>,
 }
 
-pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<Answer> {
-    let brokers = Lasting::open(session, &session.cluster(None).await?).await?;
+pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<CommandOutput> {
+    let brokers = FailoverClient::open(session, &session.cluster(None).await?).await?;
     session.progress.stop();
     let view = View {
         path: path::TRACES_POLL,
@@ -62,7 +62,7 @@ pub(super) async fn trace(session: &Session, args: &TraceArgs) -> Result<Answer>
         }
         (Err(_), None) => {}
     }
-    Ok(Answer::STREAMED)
+    Ok(CommandOutput::STREAMED)
 }
 
 /// Formats an event. Client-supplied text is not yet escaped.

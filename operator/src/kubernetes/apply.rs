@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use operator_api::kinds::Namespaced;
 use operator_core::cluster::names::MANAGER;
-use operator_core::live;
+use operator_core::drift;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -65,16 +65,16 @@ pub(crate) async fn apply<K: Namespaced>(
         }
         let uid = live.uid().unwrap_or_default();
         let live = serde_json::to_value(live).unwrap_or_default();
-        let Some(difference) = live::difference(&live, &body) else {
+        let Some(difference) = drift::difference(&live, &body) else {
             return Ok(Applied::Unchanged);
         };
-        let before = live::compared(&live, &body);
+        let before = drift::compared(&live, &body);
         if scope.unchangeable.knows(&uid, &before, &body) {
             return Ok(Applied::Unchanged);
         }
         tracing::debug!(namespace, name, difference, "applying");
         let after = write::<K>(scope, &namespace, &name, &body).await?;
-        if live::compared(&after, &body) == before {
+        if drift::compared(&after, &body) == before {
             tracing::debug!(namespace, name, difference, "applying the object has no effect");
             scope.unchangeable.note(uid, &before, &body);
             return Ok(Applied::Unchanged);
@@ -103,12 +103,12 @@ async fn write<K: Namespaced>(
 /// Objects that still differ from the desired state after an apply, because the API server
 /// normalises a value or another manager added to a list. They are not reapplied.
 #[derive(Debug, Default)]
-pub(crate) struct Unchangeable {
+pub(crate) struct NoOpApplies {
     /// The digest of the live and desired objects, by UID.
     known: Mutex<HashMap<String, String>>,
 }
 
-impl Unchangeable {
+impl NoOpApplies {
     fn knows(&self, uid: &str, found: &Value, built: &Value) -> bool {
         let known = self.known.lock();
         known.get(uid).is_some_and(|known| *known == digest(&json!([found, built])))

@@ -154,12 +154,12 @@ fn prune<K: Namespaced>(object: &mut K) {
 }
 
 /// Tracks the relevant parts of each object, to filter out status-only changes.
-pub(super) struct Seen<K> {
+pub(super) struct ChangeFilter<K> {
     known: parking_lot::Mutex<std::collections::HashMap<String, u64>>,
     _kind: std::marker::PhantomData<fn(K)>,
 }
 
-impl<K: Resource<DynamicType = ()>> Seen<K> {
+impl<K: Resource<DynamicType = ()>> ChangeFilter<K> {
     pub(super) fn new() -> Self {
         Self { known: parking_lot::Mutex::default(), _kind: std::marker::PhantomData }
     }

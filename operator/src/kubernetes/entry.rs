@@ -49,7 +49,7 @@ async fn serve(args: &RunArgs) -> anyhow::Result<()> {
                 runbook_url: args.runbook_url.clone(),
             },
             concurrency: args.concurrency,
-            fleet: super::Fleet::new(args.concurrent_rollouts),
+            fleet: super::RolloutLimiter::new(args.concurrent_rollouts),
             signs_personal_certificates: args.personal_certificates,
             assigns_users: args.assigned_users,
             clock: super::Clock::system(),

@@ -5,7 +5,7 @@ use kube::Resource;
 use kube::runtime::events::{Event, EventType};
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::news::News;
+use operator_core::events::StatusEvent;
 use operator_pki::IssueReason;
 
 use super::error::told;
@@ -42,7 +42,7 @@ pub(super) async fn warning(
 }
 
 /// Publishes the Event for a status change.
-pub(super) async fn about(scope: &Scope, reference: &ObjectReference, news: &News) {
+pub(super) async fn about(scope: &Scope, reference: &ObjectReference, news: &StatusEvent) {
     let type_ = if news.is_problem { EventType::Warning } else { EventType::Normal };
     publish(scope, reference, event(type_, None, &news.reason, &news.note)).await;
 }
@@ -63,7 +63,11 @@ pub(super) async fn certificate_issued(
 }
 
 /// Publishes the Event for a CA rotation step.
-pub(super) async fn rotation(scope: &Scope, cluster: &ValidatedCluster, news: &operator_pki::News) {
+pub(super) async fn rotation(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    news: &operator_pki::RotationEvent,
+) {
     let note = news.to_string();
     tracing::info!(namespace = cluster.namespace, name = cluster.name, "{note}");
     let event = event(EventType::Normal, None, news.reason(), &note);

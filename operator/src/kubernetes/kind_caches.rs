@@ -11,8 +11,8 @@ use operator_api::kinds::{Kind, Namespaced};
 use operator_core::kinds::{AnyObject as _, Declared, Object};
 use parking_lot::Mutex;
 
-use super::cache::{Change, Seen, Watches};
-use super::rights::Rights;
+use super::access_control::AccessControl;
+use super::cache::{Change, ChangeFilter, Watches};
 use super::scope::ClusterKey;
 
 /// One cache for each kind.
@@ -21,7 +21,7 @@ pub(crate) struct KindCaches(Vec<Arc<dyn AnyCache>>);
 
 impl KindCaches {
     /// Starts the watches.
-    pub(super) fn watch(watches: &mut Watches, rights: &Arc<Rights>) -> Self {
+    pub(super) fn watch(watches: &mut Watches, rights: &Arc<AccessControl>) -> Self {
         Self(each_declared!(K => watch::<K>(watches, rights)).into())
     }
 
@@ -64,7 +64,7 @@ struct Cache<K: Declared> {
     listing: Arc<Mutex<Listing>>,
 }
 
-fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<Rights>) -> Arc<dyn AnyCache> {
+fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<AccessControl>) -> Arc<dyn AnyCache> {
     let listing = Arc::new(Mutex::new(Listing::Awaited));
     let noted = Arc::clone(&listing);
     let key =
@@ -79,11 +79,11 @@ fn watch<K: Declared>(watches: &mut Watches, rights: &Arc<Rights>) -> Arc<dyn An
 /// Caches a kind whose objects reference a cluster. Each edit wakes that cluster's worker.
 pub(super) fn watch_dependents<K: Namespaced>(
     watches: &mut Watches,
-    rights: &Arc<Rights>,
+    rights: &Arc<AccessControl>,
     cluster: fn(&K) -> Option<ClusterKey>,
     on_listed: impl Fn(Listing) + Send + 'static,
 ) -> Store<K> {
-    let (rights, seen) = (Arc::clone(rights), Seen::new());
+    let (rights, seen) = (Arc::clone(rights), ChangeFilter::new());
     watches.cache(None, move |change: &Change<'_, K>| {
         let (Change::Seen(object) | Change::Gone(object)) = change else {
             on_listed(if matches!(change, Change::Failed) {

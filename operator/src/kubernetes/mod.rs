@@ -1,5 +1,6 @@
 //! The Kubernetes platform: controllers, server-side apply, leader election. IO.
 
+mod access_control;
 mod apply;
 mod backoff;
 pub(crate) mod backup;
@@ -8,22 +9,21 @@ mod cert_manager;
 mod clock;
 mod cluster;
 mod connect;
-mod dirty;
-mod ending;
+mod dirty_set;
 mod entry;
 mod error;
 mod events;
-mod fleet;
 mod kind_caches;
 pub mod lease;
 mod monitoring;
-mod rights;
+mod namespace_deletion;
+mod raw_object;
+mod rollout_limiter;
 mod run;
 mod scope;
 mod secrets;
 mod signer;
 mod status_writer;
-mod stored;
 mod watch;
 
 pub use apply::APPLIED_ANNOTATION;
@@ -33,8 +33,8 @@ pub(crate) use cluster::observe::failure as pod_failure;
 pub use connect::{Clients, clients};
 pub use entry::main;
 pub use error::Error;
-pub use fleet::Fleet;
+pub(crate) use raw_object::RawObject;
+pub use rollout_limiter::RolloutLimiter;
 pub use run::{Options, Process, run, run_scope};
 pub use scope::{AdminFactory, Settings};
 pub use status_writer::StatusWriter;
-pub(crate) use stored::Stored;

@@ -17,16 +17,16 @@ use operator_core::cluster::names::{INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, W
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::access_control::{self, AccessControl};
 use super::backup::{self, Backups};
-use super::cache::{Change, Seen, Watches};
+use super::cache::{Change, ChangeFilter, Watches};
 use super::cluster;
 use super::connect::Clients;
-use super::dirty::DirtySet;
-use super::ending;
+use super::dirty_set::DirtySet;
 use super::kind_caches::{KindCaches, watch_dependents};
 use super::lease::{Election, LEASE_DURATION, Lost};
 use super::monitoring;
-use super::rights::{self, Rights};
+use super::namespace_deletion;
 use super::scope::{AdminFactory, Caches, ClusterKey, Scope, Settings};
 use super::secrets::Secrets;
 use super::signer;
@@ -152,10 +152,10 @@ pub async fn run_scope(
         let Some(namespace) = &namespace else { return work.await };
         tokio::select! {
             () = work => return,
-            () = ending::begins(&kube_client, namespace) => fleet.forget_namespace(namespace),
+            () = namespace_deletion::begins(&kube_client, namespace) => fleet.forget_namespace(namespace),
         }
         tokio::select! {
-            () = ending::see_off(&kube_client, namespace) => {}
+            () = namespace_deletion::see_off(&kube_client, namespace) => {}
             () = stopped(&mut shutdown) => return,
         }
     }
@@ -169,7 +169,7 @@ async fn look_after(
     mut shutdown: watch::Receiver<bool>,
 ) {
     let clusters = DirtySet::default();
-    let rights = Arc::new(Rights::new(clusters.clone()));
+    let rights = Arc::new(AccessControl::new(clusters.clone()));
     let mut watches = Watches::new(kube_client.clone(), namespace.clone());
     let caches = caches(&mut watches, &clusters, &rights);
     let _watching = watches.into_tasks();
@@ -213,7 +213,7 @@ async fn look_after(
         () = signer::run(Arc::clone(&scope), namespace.clone()) => {}
         () = monitoring::run(Arc::clone(&scope), namespace) => {}
         () = backup::run(Arc::clone(&scope)) => {}
-        () = rights::run(scope) => {}
+        () = access_control::run(scope) => {}
     }
 }
 
@@ -280,7 +280,7 @@ where
     }
 }
 
-fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<Rights>) -> Caches {
+fn caches(watches: &mut Watches, clusters: &DirtySet, rights: &Arc<AccessControl>) -> Caches {
     let label = format!("{MANAGED_BY_LABEL}={MANAGER}");
     let own = Some(label.as_str());
     let given = format!("{WATCH_LABEL}=true");
@@ -345,9 +345,9 @@ fn is_of_user(change: &Change<'_, Secret>) -> bool {
 fn watch_clusters(
     watches: &mut Watches,
     clusters: &DirtySet,
-    rights: &Arc<Rights>,
+    rights: &Arc<AccessControl>,
 ) -> Store<MqttCluster> {
-    let (clusters, rights, seen) = (clusters.clone(), Arc::clone(rights), Seen::new());
+    let (clusters, rights, seen) = (clusters.clone(), Arc::clone(rights), ChangeFilter::new());
     watches.cache(None, move |change: &Change<'_, MqttCluster>| {
         let (Change::Seen(cluster) | Change::Gone(cluster)) = change else {
             for key in rights.known() {
@@ -370,7 +370,7 @@ fn watch_given_secrets(
     watches: &mut Watches,
     label: &str,
     clusters: &DirtySet,
-    rights: &Arc<Rights>,
+    rights: &Arc<AccessControl>,
 ) -> Store<Secret> {
     let (clusters, rights) = (clusters.clone(), Arc::clone(rights));
     watches.cache(Some(label), move |change: &Change<'_, Secret>| {

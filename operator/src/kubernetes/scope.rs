@@ -19,19 +19,19 @@ use kube::runtime::reflector::Store;
 use kube::{Api, Client, Resource, ResourceExt};
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttUser};
-use operator_core::cluster::accepted;
+use operator_core::cluster::accepted_spec;
 use operator_core::cluster::names::MANAGER;
 use operator_core::decode::unreadable;
 use parking_lot::Mutex;
 
-use super::apply::Unchangeable;
+use super::access_control::AccessControl;
+use super::apply::NoOpApplies;
 use super::backoff::Backoff;
 use super::cluster::brokers::Brokers;
-use super::rights::Rights;
 use super::secrets::Secrets;
 use crate::broker_admin::{AdminIdentity, BrokerAdmin};
 use crate::metrics::Metrics;
-use crate::pass::diagnosis::Diagnosed;
+use crate::reconcile::diagnosis::Diagnosed;
 
 /// Creates a cluster's admin API client from the operator's certificate.
 pub type AdminFactory = Arc<dyn Fn(AdminIdentity) -> Arc<dyn BrokerAdmin> + Send + Sync>;
@@ -85,7 +85,7 @@ pub struct Settings {
     /// The number of concurrent reconciles per kind.
     pub concurrency: u16,
     /// The limit on rollouts, which all scopes share.
-    pub fleet: super::Fleet,
+    pub fleet: super::RolloutLimiter,
     /// Whether to sign personal certificates, which requires cluster-wide permissions.
     pub signs_personal_certificates: bool,
     /// Whether Kubernetes assigns each pod's user and group IDs.
@@ -148,13 +148,13 @@ pub(crate) struct Scope {
     /// The prepared clusters and their admin API clients.
     pub brokers: Brokers,
     /// Wakes the access control workers.
-    pub rights: Arc<Rights>,
+    pub rights: Arc<AccessControl>,
     /// Per-object retry backoff.
     pub backoff: Backoff,
     /// Objects that applying does not change.
-    pub unchangeable: Unchangeable,
+    pub unchangeable: NoOpApplies,
     /// The state of cert-manager Certificates.
-    pub orders: super::cluster::orders::Orders,
+    pub orders: super::cluster::certificate_orders::Orders,
     /// Writes statuses.
     pub status_writer: super::StatusWriter,
     /// The console diagnosis last sent to each cluster.
@@ -171,7 +171,7 @@ impl Scope {
         settings: Settings,
         metrics: Metrics,
         factory: AdminFactory,
-        rights: Arc<Rights>,
+        rights: Arc<AccessControl>,
     ) -> Self {
         let reporter =
             Reporter { controller: MANAGER.into(), instance: Some(settings.identity.clone()) };
@@ -186,7 +186,7 @@ impl Scope {
             brokers,
             rights,
             backoff: Backoff::default(),
-            unchangeable: Unchangeable::default(),
+            unchangeable: NoOpApplies::default(),
             orders: Default::default(),
             status_writer: super::StatusWriter::default(),
             diagnosed: Mutex::default(),
@@ -213,8 +213,8 @@ impl Scope {
         if unreadable(&cluster.metadata).is_none() {
             return Some(Arc::clone(cluster));
         }
-        let kept = super::fleet::config_map(&self.caches, &ClusterKey::of(cluster)?)?;
-        accepted::complete(cluster, &kept).map(Arc::new)
+        let kept = super::rollout_limiter::config_map(&self.caches, &ClusterKey::of(cluster)?)?;
+        accepted_spec::complete(cluster, &kept).map(Arc::new)
     }
 
     /// Drops all state of a deleted cluster.

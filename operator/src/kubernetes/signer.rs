@@ -1,4 +1,4 @@
-//! Signs personal certificate requests for the admin API. IO; `operator_core::access` decides.
+//! Signs personal certificate requests for the admin API. IO; `operator_core::admin_login` decides.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use k8s_openapi::api::certificates::v1::{
 use kube::api::PostParams;
 use kube::{Api, ResourceExt as _};
 use kube_runtime::WatchStreamExt as _;
-use operator_core::access::{Applicant, Denial, NAMESPACE_LABEL, SIGNER, check_levels};
+use operator_core::admin_login::{Denial, NAMESPACE_LABEL, Requester, SIGNER, check_levels};
 use operator_core::cluster::names::REPLICAS_MAX;
 use operator_pki::{Holder, sign_personal};
 
@@ -60,7 +60,7 @@ async fn answer(
     api: &Requests,
     mut request: CertificateSigningRequest,
 ) -> kube::Result<()> {
-    let Some(applicant) = Applicant::of(&request) else { return Ok(()) };
+    let Some(applicant) = Requester::of(&request) else { return Ok(()) };
     let role = role_of(scope, applicant).await?.ok_or(Denial::NoRole);
     let mut conditions =
         request.status.iter().flat_map(|status| status.conditions.iter().flatten());
@@ -100,11 +100,11 @@ enum Step {
     Certificate(String),
 }
 
-fn key_of(applicant: Applicant<'_>) -> ClusterKey {
+fn key_of(applicant: Requester<'_>) -> ClusterKey {
     ClusterKey { namespace: applicant.namespace.to_owned(), name: applicant.cluster.to_owned() }
 }
 
-async fn role_of(scope: &Scope, applicant: Applicant<'_>) -> kube::Result<Option<AdminRole>> {
+async fn role_of(scope: &Scope, applicant: Requester<'_>) -> kube::Result<Option<AdminRole>> {
     let reviews = Api::all(scope.kube_client.clone());
     for (role, review) in applicant.reviews() {
         let review = reviews.create(&PostParams::default(), &review).await?;
@@ -117,7 +117,7 @@ async fn role_of(scope: &Scope, applicant: Applicant<'_>) -> kube::Result<Option
 
 async fn sign(
     scope: &Scope,
-    applicant: Applicant<'_>,
+    applicant: Requester<'_>,
     role: Result<AdminRole, Denial>,
     request: &[u8],
 ) -> Result<String, Denial> {

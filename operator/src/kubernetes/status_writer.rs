@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::Stored;
+use super::RawObject;
 
 /// Paths of fields without list indices, as `status.plan.reason`.
 type Fields = BTreeSet<String>;
@@ -55,7 +55,7 @@ impl StatusWriter {
         }
         let params = PatchParams::apply(MANAGER).force();
         // The response is the whole object, which may be unreadable.
-        let api = Stored::api::<K>(&api.clone().into_client(), object.namespace().as_deref());
+        let api = RawObject::api::<K>(&api.clone().into_client(), object.namespace().as_deref());
         let mut refused = Fields::new();
         // A refusal names only some of the fields. Each round removes at least one, or ends.
         loop {

@@ -9,7 +9,7 @@ use kube_runtime::watcher::{Config, Error, Event, watcher};
 use operator_core::decode::{decode, unreadable};
 use serde::de::DeserializeOwned;
 
-use super::Stored;
+use super::RawObject;
 
 type Events<T> = BoxStream<'static, Result<Event<T>, Error>>;
 
@@ -18,24 +18,24 @@ pub(super) fn watch<K>(client: &Client, namespace: Option<&str>, config: Config)
 where
     K: Resource<DynamicType = ()> + DeserializeOwned + Send + 'static,
 {
-    let typed = |event: Event<Stored>| match event {
+    let typed = |event: Event<RawObject>| match event {
         Event::Apply(object) => decoded::<K>(&object).map(Event::Apply),
         Event::Delete(object) => decoded(&object).map(Event::Delete),
         Event::Init => Some(Event::Init),
         Event::InitApply(object) => decoded(&object).map(Event::InitApply),
         Event::InitDone => Some(Event::InitDone),
     };
-    let events = watch_any(Stored::api::<K>(client, namespace), config);
+    let events = watch_any(RawObject::api::<K>(client, namespace), config);
     events.filter_map(move |event| ready(event.map(typed).transpose())).boxed()
 }
 
 /// kube's watcher is generic, and each kind would compile it again.
-fn watch_any(api: Api<Stored>, config: Config) -> Events<Stored> {
+fn watch_any(api: Api<RawObject>, config: Config) -> Events<RawObject> {
     watcher(api, config).default_backoff().boxed()
 }
 
 /// Never `None` for an object of our own kinds.
-fn decoded<K: Resource<DynamicType = ()> + DeserializeOwned>(object: &Stored) -> Option<K> {
+fn decoded<K: Resource<DynamicType = ()> + DeserializeOwned>(object: &RawObject) -> Option<K> {
     let typed = decode::<K>(&object.json);
     let problem = typed.as_ref().map_or_else(|it| Some(it.to_string()), |it| unreadable(it.meta()));
     if let Some(problem) = problem {
@@ -44,7 +44,7 @@ fn decoded<K: Resource<DynamicType = ()> + DeserializeOwned>(object: &Stored) ->
     typed.ok()
 }
 
-fn log(kind: &str, object: &Stored, problem: &str) {
+fn log(kind: &str, object: &RawObject, problem: &str) {
     let (namespace, name) = (object.namespace(), object.name_any());
     tracing::warn!(kind, namespace, name, problem, "an object is unreadable");
 }

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use kube::ResourceExt as _;
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttBackup, MqttUser};
-use operator_core::backup::{Failure, Handover, Reason};
+use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::user::SecretData;
 
-use super::manifest::{Folder, Identity, Inputs, Kind, ManifestObject, Objects, scoped};
+use super::manifest::{Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped};
 use super::state::{Session, StateDir, StateError, write_private};
 use super::store::Store;
 pub(crate) use super::store::read_secret;
@@ -44,7 +44,7 @@ pub(crate) fn secret(
     Ok(Store::new(&state).secret(namespace, name).or_else(|| {
         let Session { inputs, manifests, .. } = state.session()?;
         let inputs = inputs.or_else(|| Some(Inputs::open(&[manifests.into()]).ok()?.0))?;
-        let objects = Folder::new(inputs).read(&Objects::new(), jiff::Timestamp::now()).objects;
+        let objects = Loader::new(inputs).read(&Objects::new(), jiff::Timestamp::now()).objects;
         match &objects.get(&identity(Kind::Secret, namespace, name))?.object {
             ManifestObject::Secret(secret) => Some(secret.1.clone()),
             _ => None,
@@ -90,7 +90,7 @@ pub(crate) fn request(
 pub(crate) fn hand_over(
     state: &Path,
     cluster: &MqttCluster,
-    handover: &Handover,
+    handover: &IdentityImport,
 ) -> Result<(), Failure> {
     let name = scoped(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
     Ok(write_private(&handover_path(&StateDir::new(state)?, &name), &pack(handover))?)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::desired::{Edit, Statuses};
+use super::cluster::desired_state::{Edit, Statuses};
 use super::manifest::{Identity, Kind, ManifestObject, Objects};
 
 /// Returns each changed object with its cluster and a description of the edit.

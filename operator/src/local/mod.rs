@@ -8,16 +8,16 @@
 mod address;
 pub(crate) mod backup;
 mod cluster;
-mod console;
+mod cluster_metrics;
 mod edits;
-mod homeless;
 mod inspect;
 mod manifest;
+mod orphans;
 mod ports;
 mod process;
-mod samples;
 mod state;
 mod store;
+mod terminal;
 mod up;
 mod watch;
 
@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 
-pub(crate) use self::inspect::{StateFolder, table};
+pub(crate) use self::inspect::{StateReader, table};
 use crate::args::LocalCommand;
 
 /// Runs a `mqtt-operator local` subcommand.

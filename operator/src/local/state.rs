@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{Complaint, Inputs};
+use super::manifest::{Diagnostic, Inputs};
 
 const LOCK: &str = "lock";
 const SESSION: &str = "session.json";
@@ -68,7 +68,7 @@ pub(crate) struct Session {
     /// Whether every object has been reconciled since startup.
     pub(crate) is_started: bool,
     /// Manifest errors and notes.
-    pub(crate) complaints: Vec<Complaint>,
+    pub(crate) complaints: Vec<Diagnostic>,
 }
 
 impl StateDir {

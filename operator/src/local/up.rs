@@ -13,17 +13,17 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::address::ClientAddress;
-use super::cluster::desired::{Desired, Edit, Statuses};
-use super::cluster::{ClusterTask, Ending, Platform};
-use super::console::Console;
+use super::cluster::desired_state::{Desired, Edit, Statuses};
+use super::cluster::{ClusterTask, Platform, Shutdown};
 use super::edits::{edits, statuses_of, without_statuses};
 use super::manifest::{
-    BELIEVED_AFTER, Complaint, Folder, Identity, Inputs, Kind, ManifestObject, Objects, scoped,
+    BELIEVED_AFTER, Diagnostic, Identity, Inputs, Kind, Loader, ManifestObject, Objects, scoped,
 };
 use super::process;
 use super::state::{Session, StateDir, write_private};
 use super::store::Store;
-use super::watch::FolderWatch;
+use super::terminal::Terminal;
+use super::watch::ManifestWatch;
 use crate::args::UpArgs;
 use crate::health::{self, Readiness};
 use crate::metrics::Metrics;
@@ -40,7 +40,7 @@ const LOOK_FOR_STOP: Duration = Duration::from_millis(100);
 pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     let (mut inputs, piped) = Inputs::open(&args.manifests)?;
     let client_address = ClientAddress::new(args.client_address).map_err(anyhow::Error::msg)?;
-    let console = Console::new();
+    let console = Terminal::new();
     let state = StateDir::new(&args.state.state)?;
     let lock = state.lock()?;
     let binary = binary(args.broker_binary.as_deref())?;
@@ -61,7 +61,7 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
     let text = format!("manifests {shown}, state {state}, broker {version}");
     console.step("local up", &text);
     let store = Store::new(&state);
-    super::samples::report(&metrics, Store::new(&state));
+    super::cluster_metrics::report(&metrics, Store::new(&state));
     let platform = Platform {
         state,
         store,
@@ -74,7 +74,7 @@ pub(crate) async fn up(args: &UpArgs) -> anyhow::Result<()> {
         manifests: shown,
         inputs: inputs.clone(),
     };
-    let mut folder = Folder::new(inputs);
+    let mut folder = Loader::new(inputs);
     if lock.manifests_before.as_ref() == Some(&platform.manifests) {
         folder = folder.read_before();
     }
@@ -107,9 +107,9 @@ async fn until(at: Option<Instant>) {
 
 struct Up {
     platform: Platform,
-    folder: Folder,
+    folder: Loader,
     objects: Objects,
-    complaints: Vec<Complaint>,
+    complaints: Vec<Diagnostic>,
     tasks: JoinSet<Identity>,
     clusters: HashMap<Identity, Running>,
     started: (mpsc::Sender<()>, mpsc::Receiver<()>),
@@ -132,7 +132,7 @@ struct Running {
 }
 
 impl Up {
-    fn new(platform: Platform, folder: Folder) -> Self {
+    fn new(platform: Platform, folder: Loader) -> Self {
         let objects = platform.store.load();
         let statuses = statuses_of(&objects);
         Self {
@@ -246,7 +246,7 @@ impl Up {
         }
         let (wishes, received) = mpsc::channel(WISHES_MAX);
         let (stop, stopped) = watch::channel(false);
-        let ending = Ending { stop: stopped, hurry: self.hurry.subscribe() };
+        let ending = Shutdown { stop: stopped, hurry: self.hurry.subscribe() };
         let statuses = self.statuses.remove(cluster).unwrap_or_default();
         let task = ClusterTask::new(
             self.platform.clone(),
@@ -318,7 +318,7 @@ impl Up {
             }
             let problem = Problem::unknown_cluster(cluster);
             let text = format!("{identity} is not applied: {problem}");
-            if super::homeless::write(&self.platform.store, identity, &stored.object, &problem) {
+            if super::orphans::write(&self.platform.store, identity, &stored.object, &problem) {
                 self.platform.console.step("manifests", &text);
             }
         }
@@ -335,7 +335,7 @@ impl Up {
     async fn run(&mut self, readiness: Readiness) -> anyhow::Result<()> {
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
-        let mut watch = FolderWatch::new(self.platform.inputs.paths());
+        let mut watch = ManifestWatch::new(self.platform.inputs.paths());
         // This starts brokers, so signal handlers and the watcher must already be in place.
         self.read();
         let mut look = tokio::time::interval(LOOK_FOR_STOP);

@@ -23,7 +23,7 @@ type Listing = BTreeSet<(PathBuf, Option<SystemTime>, u64)>;
 
 /// Watches files and directories.
 #[derive(Debug)]
-pub(crate) struct FolderWatch {
+pub(crate) struct ManifestWatch {
     paths: Vec<PathBuf>,
     told: mpsc::Receiver<()>,
     /// Whether a change is being debounced.
@@ -35,7 +35,7 @@ pub(crate) struct FolderWatch {
     watcher: Option<RecommendedWatcher>,
 }
 
-impl FolderWatch {
+impl ManifestWatch {
     pub(crate) fn new(paths: Vec<PathBuf>) -> Self {
         let (tell, told) = mpsc::channel(CHANGES_MAX);
         let watched = paths.clone();
@@ -110,7 +110,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_change_is_told_even_when_waiting_for_it_was_given_up() {
         let dir = tempfile::tempdir().unwrap();
-        let mut watch = FolderWatch::new(vec![dir.path().into()]);
+        let mut watch = ManifestWatch::new(vec![dir.path().into()]);
         std::fs::write(dir.path().join("a.yaml"), "x").unwrap();
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         while !watch.is_settling {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     /// Waits as `local up` does, which cancels the wait ten times a second.
-    async fn notices_a_change(watch: &mut FolderWatch) -> bool {
+    async fn notices_a_change(watch: &mut ManifestWatch) -> bool {
         for _ in 0..100 {
             if tokio::time::timeout(Duration::from_millis(100), watch.changed()).await.is_ok() {
                 return true;
@@ -137,7 +137,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (project, folder) = (dir.path().join("project"), dir.path().join("project/manifests"));
         std::fs::create_dir_all(&folder).unwrap();
-        let mut watch = FolderWatch::new(vec![folder.clone()]);
+        let mut watch = ManifestWatch::new(vec![folder.clone()]);
         assert!(!notices_a_change(&mut watch).await, "nothing has changed");
         // The kernel reports nothing of a parent that moves.
         std::fs::rename(&project, dir.path().join("earlier")).unwrap();
@@ -152,7 +152,7 @@ mod tests {
     async fn a_file_is_followed_through_replacements_and_its_neighbours_are_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let (file, draft) = (dir.path().join("a.yaml"), dir.path().join("b.yaml"));
-        let mut watch = FolderWatch::new(vec![file.clone()]);
+        let mut watch = ManifestWatch::new(vec![file.clone()]);
         std::fs::write(&draft, "").unwrap();
         assert!(!notices_a_change(&mut watch).await);
         for text in ["x", "xx", "xxx"] {

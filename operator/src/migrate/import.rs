@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use operator_mosquitto::{Difference, ImportOptions, Imported, import};
 
-use super::disk::Disk;
+use super::mosquitto_files::Disk;
 use super::{aws_iot, manifests, output, read};
 use crate::shell::quoted;
 

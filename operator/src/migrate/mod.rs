@@ -2,10 +2,10 @@
 //! `operator-aws-iot`. IO.
 
 mod aws_iot;
-mod disk;
 mod export;
 mod import;
 mod manifests;
+mod mosquitto_files;
 mod output;
 
 pub use export::ExportArgs;

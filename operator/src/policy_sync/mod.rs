@@ -1,4 +1,4 @@
-//! Syncs the [access control driver](operator_core::rights)'s policy to brokers, on both platforms.
+//! Syncs the [access control driver](operator_core::access_control)'s policy to brokers, on both platforms.
 //!
 //! [`PolicySync`] compares digests and sends only changed records. It caches the brokers' last
 //! policy, so a typical edit is one request. After a restart it reads the digests again.
@@ -8,10 +8,10 @@ mod owners;
 mod push;
 #[cfg(test)]
 mod push_test;
-mod survey;
+mod status_poll;
 
 pub use push::{PolicySync, Pushed, SyncError, recall_access};
-pub use survey::{survey, wait_until_enforced};
+pub use status_poll::{survey, wait_until_enforced};
 
 /// The time for the access control driver, from the runtime's clock, which tests can pause.
 pub(crate) fn now() -> std::time::Instant {

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use broker_policy::records::Ownership;
 use broker_policy::{PolicyChange, RecordKey};
+use operator_core::access_control::{BrokerStatuses, Driver};
 use operator_core::policy::OWNED_RECORDS_LEVEL;
-use operator_core::rights::{Driver, Survey};
 
 use super::push::RECORDS_PER_CHANGE;
 use super::{PolicySync, now};
@@ -30,7 +30,7 @@ impl PolicySync {
         driver: &mut Driver,
         admin: &dyn BrokerAdmin,
         brokers: &[BrokerEndpoint],
-        survey: &Survey,
+        survey: &BrokerStatuses,
     ) {
         let owners = &mut self.owners;
         let leader = survey.leader_first().first().copied();

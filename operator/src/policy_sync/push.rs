@@ -9,9 +9,9 @@ use broker_policy::{
     Revision,
 };
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use operator_core::access_control::{BrokerStatuses, Driver, FailureKind, PushFailure};
 use operator_core::kinds::{Kind, is_of_module};
 use operator_core::policy::Provenances;
-use operator_core::rights::{Driver, FailureKind, PushFailure, Survey};
 
 use super::now;
 use super::owners::{Owners, owned_by_others};
@@ -159,7 +159,7 @@ impl PolicySync {
         driver: &mut Driver,
         admin: &dyn BrokerAdmin,
         brokers: &[BrokerEndpoint],
-        survey: &Survey,
+        survey: &BrokerStatuses,
     ) -> Option<Pushed> {
         let endpoint = |name: &str| brokers.iter().find(|broker| broker.name == name).cloned();
         let order: Vec<_> = survey.leader_first().into_iter().filter_map(endpoint).collect();
@@ -311,7 +311,7 @@ pub async fn recall_access(
     driver: &mut Driver,
     admin: &dyn BrokerAdmin,
     brokers: &[BrokerEndpoint],
-    survey: &Survey,
+    survey: &BrokerStatuses,
 ) -> bool {
     let Some(desired) = driver.due(now()) else { return false };
     // A follower may lack the last records.

@@ -4,9 +4,9 @@
 mod admission;
 mod api_server;
 mod fake_brokers;
-mod running;
+mod test_operator;
 
 pub use admission::give_finalizers;
 pub use api_server::{create_namespace, install_crds, read_kubeconfig};
 pub use fake_brokers::FakeBrokers;
-pub use running::{Running, settings};
+pub use test_operator::{Running, settings};

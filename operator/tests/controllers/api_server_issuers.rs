@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until_object};
-use super::company::{Company, encoded};
+use super::corporate_pki::{Company, encoded};
 
 #[tokio::test]
 async fn on_a_real_api_server_a_missing_cert_manager_is_named() {

@@ -6,7 +6,7 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::config::Kubeconfig;
 use kube::runtime::wait::await_condition;
 use kube::{Api, Client, Config, ResourceExt as _};
-use operator_core::access;
+use operator_core::admin_login;
 use operator_pki::SigningRequest;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
@@ -50,16 +50,17 @@ async fn whoami(world: &World, group: &str) -> String {
 async fn send(namespace: &str, cluster: &str, group: &str) -> String {
     let config = Config::from_custom_kubeconfig(kubeconfig(group), &Default::default()).await;
     let api = Requests::all(Client::try_from(config.expect("config")).expect("client"));
-    let request = access::request(namespace, cluster, &SigningRequest::new().expect("key").pem);
+    let request =
+        admin_login::request(namespace, cluster, &SigningRequest::new().expect("key").pem);
     api.create(&PostParams::default(), &request).await.expect("created").name_any()
 }
 
 /// The texts in the certificate, or the refusal.
 async fn answer(api: &Requests, name: &str) -> String {
-    let is_answered = |request: Option<&_>| request.and_then(access::outcome).is_some();
+    let is_answered = |request: Option<&_>| request.and_then(admin_login::outcome).is_some();
     let wait = tokio::time::timeout(DEADLINE, await_condition(api.clone(), name, is_answered));
     let request = wait.await.expect("in time").expect("watch").expect("request");
-    access::outcome(&request).expect("answered").map_or_else(str::to_owned, |chain| {
+    admin_login::outcome(&request).expect("answered").map_or_else(str::to_owned, |chain| {
         String::from_utf8_lossy(&CertificateDer::from_pem_slice(chain).expect("PEM")).into_owned()
     })
 }
@@ -125,7 +126,8 @@ async fn a_user_gets_a_certificate_with_the_role_that_rbac_grants() {
     has(&answer(&api, &name).await, "RBAC grants you no role");
     running.stop().await;
 
-    let own = ListParams::default().labels(&format!("{}={namespace}", access::NAMESPACE_LABEL));
+    let own =
+        ListParams::default().labels(&format!("{}={namespace}", admin_login::NAMESPACE_LABEL));
     api.delete_collection(&DeleteParams::default(), &own).await.expect("deleted");
     logins.delete(namespace, &DeleteParams::default()).await.expect("deleted");
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::api_server::{World, clients};
 use super::api_server_waits::{create, edit, until, until_object};
-use super::pipelines::spec;
+use super::integrations::spec;
 
 #[tokio::test]
 async fn on_a_real_api_server_a_schema_keeps_its_nulls_and_follows_its_config_map() {

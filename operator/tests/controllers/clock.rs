@@ -11,8 +11,8 @@ use operator_pki::{
 };
 use serde_json::json;
 
-use super::company::{Company, decoded};
-use super::pipelines::{RULE, apply};
+use super::corporate_pki::{Company, decoded};
+use super::integrations::{RULE, apply};
 use super::rotation::until_phase;
 use super::world::{Running, World};
 

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use test_servers::summary;
 use tokio::time::Instant;
 
-use super::company::{Company, decoded};
+use super::corporate_pki::{Company, decoded};
 use super::rotation::{ids, load};
 use super::world::{CLAIMS, Running, World, run_pods};
 

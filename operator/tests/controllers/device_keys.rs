@@ -4,7 +4,7 @@ use broker_policy::{Digest, Record, RecordKey};
 use operator_pki::{DeviceRequest, SecretData, public_key_of};
 use serde_json::{Value, json};
 
-use super::company::{CERT_MANAGER, Company, condition, decoded, encoded, signing_request};
+use super::corporate_pki::{CERT_MANAGER, Company, condition, decoded, encoded, signing_request};
 use super::world::{Running, World};
 
 pub(super) fn apply_valve(world: &World, x509: &Value) {

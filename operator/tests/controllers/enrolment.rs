@@ -6,11 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{CertificateStatus, EnrolmentCas};
 use jiff::Timestamp;
-use operator_pki::{CertificateFacts, EnrolmentWish, ensure_crls, keep_enrolment_ca};
+use operator_pki::{CertificateFacts, EnrolmentCaSpec, ensure_crls, keep_enrolment_ca};
 use serde_json::{Value, json};
 
-use super::company::Company;
-use super::pipelines::put_secret;
+use super::corporate_pki::Company;
+use super::integrations::put_secret;
 use super::world::World;
 
 const CA: &str = "fleet-enrolment-ca";
@@ -167,7 +167,7 @@ async fn a_bad_secret_of_a_ca_or_a_list_replaces_no_copy() {
 #[test]
 fn the_ca_is_renewed_with_its_key_and_its_name() {
     let year = |years: u64| Timestamp::UNIX_EPOCH + Duration::from_hours(years * 365 * 24);
-    let wish = EnrolmentWish { cluster_name: "fleet", ..EnrolmentWish::default() };
+    let wish = EnrolmentCaSpec { cluster_name: "fleet", ..EnrolmentCaSpec::default() };
     let made = keep_enrolment_ca(None, &wish, year(60)).unwrap().authority.secret_data();
     let at =
         |years| keep_enrolment_ca(Some(&made), &wish, year(years)).unwrap().authority.secret_data();

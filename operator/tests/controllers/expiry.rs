@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use operator_api::{MqttClusterStatus, MqttUser, MqttUserStatus};
+use operator_core::events::news;
 use operator_core::expiry::{Certificate, Inventory, Place, Role, Stage, Validity};
-use operator_core::news::news;
 use operator_core::policy::{Enforcement, Problem, ProblemReason, UserFacts};
 use operator_core::user::status::{UserStatusInput, changed};
 use operator_pki::{
@@ -18,7 +18,7 @@ use rustls_pki_types::CertificateRevocationListDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
 
-use super::company::days_ago;
+use super::corporate_pki::days_ago;
 use super::world::World;
 
 const HOUR: i64 = 3_600;

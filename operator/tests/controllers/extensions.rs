@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use super::pipelines::{apply, object, path, push, put_secret, record, until};
+use super::integrations::{apply, object, path, push, put_secret, record, until};
 use super::world::{Running, World};
 
 const KEY: &str = "extension/filter";
@@ -92,7 +92,8 @@ fn held(world: &World) -> Option<Vec<u8>> {
     let policy = world.brokers.policy();
     let extension: ExtensionRecord =
         policy.get(&RecordKey::of::<ExtensionRecord>("filter"))?.read()?;
-    let piece = |name: &str| policy.get(&RecordKey::of::<broker_extension::Piece>(name))?.read();
+    let piece =
+        |name: &str| policy.get(&RecordKey::of::<broker_extension::ModuleChunk>(name))?.read();
     extension.module.assemble(piece).ok()
 }
 

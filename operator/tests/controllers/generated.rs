@@ -14,10 +14,10 @@ use kube::core::cel::{compile_schema, validate_compiled};
 use operator_api::kinds::{KINDS, Kind, Namespaced};
 use operator_api::latest::MqttCluster;
 use operator_api::{MqttAcl, MqttBackup, MqttUser, each_declared};
+use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, ValidatedCluster, validate};
 use operator_core::decode::{DEPTH_MAX, decode, unreadable};
-use operator_core::kinds::{self, Find, Module, Wanted};
-use operator_core::rights::{Driver, RetrySchedule};
+use operator_core::kinds::{self, DesiredRecords, Find, Module};
 use serde_json::{Value, json};
 
 use super::world::{GROUP, World};
@@ -204,7 +204,7 @@ fn compile(object: &Value, cluster: &ValidatedCluster, driver: &mut Driver) {
         module: &|_| Ok(Module::new(b"module", Vec::new()).expect("a module")),
     };
     let objects = [(kind.parse)(object.clone()).expect("readable")];
-    driver.integrate(Wanted::of(cluster, &objects, "/etc".as_ref(), find));
+    driver.integrate(DesiredRecords::of(cluster, &objects, "/etc".as_ref(), find));
 }
 
 #[test]

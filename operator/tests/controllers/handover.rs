@@ -1,12 +1,12 @@
 //! The credentials of an archive that need several Secrets.
 
 use operator_api::MqttUser;
-use operator_core::backup::{Handover, Identities};
+use operator_core::backup::{Identities, IdentityImport};
 use operator_pki::SecretData;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::json;
 
-use super::company::{decoded, encoded};
+use super::corporate_pki::{decoded, encoded};
 use super::world::World;
 
 const SECRETS: &str = "/api/v1/namespaces/iot/secrets";
@@ -31,7 +31,8 @@ fn large_handover(source: &World) -> Vec<u8> {
     });
     let identities =
         Identities::collect("iot/fleet".into(), "01K", data(source, "fleet-ca"), secrets);
-    let handover = Handover { source: None, archive: "a".into(), identities, restored_at: None };
+    let handover =
+        IdentityImport { source: None, archive: "a".into(), identities, restored_at: None };
     let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     std::io::Write::write_all(&mut packed, &serde_json::to_vec(&handover).expect("JSON"))
         .expect("gzip");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use operator::kubernetes::Fleet;
+use operator::kubernetes::RolloutLimiter;
 use operator::kubernetes::Settings;
 use operator::test_support::FakeBrokers;
 use operator::test_support::settings;
@@ -132,7 +132,7 @@ async fn a_bad_image_reaches_two_of_three_namespaces_although_the_operator_resta
         brokers
     });
     let start = || {
-        let fleet = Fleet::new(1);
+        let fleet = RolloutLimiter::new(1);
         fleet.await_scopes(3);
         [("lab", &lab), ("plant", &plant), ("iot", &world.brokers)].map(|(namespace, brokers)| {
             let settings = Settings { fleet: fleet.clone(), ..settings() };

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{CertificateStatus, ServedCertificate};
 use broker_policy::Digest;
-use operator_core::backup::{Handover, Identities};
+use operator_core::backup::{Identities, IdentityImport};
 use operator_pki::{AuthorityRequest, CertificateFacts, SecretData, ensure_authority};
 use serde_json::{Value, json};
 
@@ -259,7 +259,8 @@ async fn a_restore_below_the_same_brought_ca_takes_the_archived_intermediates() 
     let archived = names.keys().map(|it| (it.clone(), entry(&source, name, it).into_bytes()));
     let identities =
         Identities::collect("iot/fleet".into(), "01K", archived.collect(), std::iter::empty());
-    let handover = Handover { source: None, archive: "a".into(), identities, restored_at: None };
+    let handover =
+        IdentityImport { source: None, archive: "a".into(), identities, restored_at: None };
     let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
     serde_json::to_writer(&mut packed, &handover).expect("JSON");
     let packed = STANDARD.encode(packed.finish().expect("gzip"));

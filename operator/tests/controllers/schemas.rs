@@ -3,7 +3,7 @@
 use broker_admin_api::{SchemaFailure, SchemaTally, VersionTally};
 use serde_json::{Value, json};
 
-use super::pipelines::{apply, object, path, push, record, until};
+use super::integrations::{apply, object, path, push, record, until};
 use super::world::{Running, World};
 
 const KEY: &str = "schema/telemetry";

@@ -3,7 +3,7 @@
 use operator_pki::SecretData;
 use serde_json::{Value, json};
 
-use super::company::{CERT_MANAGER, Company, condition, decoded, encoded};
+use super::corporate_pki::{CERT_MANAGER, Company, condition, decoded, encoded};
 use super::world::World;
 
 fn has_copy(world: &World, data: &SecretData) -> bool {

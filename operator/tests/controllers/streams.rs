@@ -3,7 +3,7 @@
 use broker_admin_api::{StreamGroupStatus, StreamStatus};
 use serde_json::json;
 
-use super::pipelines::{apply, object, path, push, record, until};
+use super::integrations::{apply, object, path, push, record, until};
 use super::world::{Running, World};
 
 pub(super) const STREAM: &str =

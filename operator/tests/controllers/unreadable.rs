@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::api_server;
 use super::generated::{LAST_SECOND, nested};
-use super::pipelines::{BRIDGE, apply, object, path, record, spec, until};
+use super::integrations::{BRIDGE, apply, object, path, record, spec, until};
 use super::streams::STREAM;
 use super::world::{World, fill};
 

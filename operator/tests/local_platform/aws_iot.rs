@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::support::{Desk, OPERATOR};
+use super::support::{LocalFixture, OPERATOR};
 
 const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": [
     {"Effect": "Allow", "Action": "iot:Publish", "Resource":
@@ -35,7 +35,7 @@ fn a_folder_of_policies_is_imported_only_with_consent_and_brokers_enforce_it() {
     let (is_done, said) = import("policies --name fleet --accept-wider");
     assert!(is_done && said.contains("aws-pumps") && said.contains("also retain"), "{said}");
 
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     let acls = std::fs::read_to_string(folder.path().join("imported/acls.yaml")).unwrap();
     desk.write("imported.yaml", &acls);
     desk.write(

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::support::{Desk, OPERATOR, broker};
+use super::support::{LocalFixture, OPERATOR, broker};
 
 const FLEET: &str = "--devices 50000 --rate 0.1 --payload 512 --qos 1 --offline 10%";
 
@@ -102,7 +102,7 @@ fn bad_input_to_a_plan_gets_a_message() {
 
 #[test]
 fn a_plan_reads_the_figures_that_the_benchmark_writes() {
-    let Some(desk) = Desk::with_brokers() else { return };
+    let Some(desk) = LocalFixture::with_brokers() else { return };
     let bench = Path::new(OPERATOR).with_file_name("mqtt-bench");
     if !bench.is_file() {
         return test_kit::left_out("cargo build --workspace");
@@ -145,7 +145,7 @@ fn the_benchmark_of_a_fleet_runs_with_tiny_sizes() {
 
 #[test]
 fn a_local_cluster_warns_of_its_queues_once_and_says_how_full_it_is() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     // An idle broker fills more than a tenth of this budget.
     let small = "replicas: 1\n  retained: {bytesMax: 1Gi}\n  \
                  brokerConfig: {limits: {memory_bytes_max: 134217728}}";

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::support::Desk;
+use super::support::LocalFixture;
 
 const ACL: &str = "{apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttAcl, metadata: {name: devices}, \
     spec: {clusterRef: {name: fleet}, subjects: [{group: devices}], \
@@ -12,8 +12,8 @@ const TOKENS: &str = "{apiVersion: v1, kind: Secret, metadata: {name: tokens, \
     labels: {mqtt.dunlin.io/watch: 'true'}}, stringData: {tokens: '0123456789abcdef name=d-* #'}}";
 const SPEC: &str = "replicas: 1\n  enrolment: {tokensSecretRef: {name: tokens}, groups: [devices]}";
 
-fn desk(spec: &str) -> Option<Desk> {
-    let mut desk = Desk::with_brokers()?;
+fn desk(spec: &str) -> Option<LocalFixture> {
+    let mut desk = LocalFixture::with_brokers()?;
     desk.write("tokens.yaml", TOKENS);
     desk.write("devices.yaml", ACL);
     desk.edit("cluster.yaml", "replicas: 3", spec);
@@ -22,7 +22,7 @@ fn desk(spec: &str) -> Option<Desk> {
 }
 
 /// Runs the shell blocks of the page that contain `part`, until they succeed.
-fn device_runs(desk: &Desk, folder: &Path, part: &str) {
+fn device_runs(desk: &LocalFixture, folder: &Path, part: &str) {
     let page = include_str!("../../../docs/guides/enrolment.md");
     let blocks = page.split("```sh\n").skip(1).filter_map(|block| block.split_once("```"));
     let script: String = blocks.map(|block| block.0).filter(|block| block.contains(part)).collect();

@@ -6,11 +6,11 @@ use jiff::Timestamp;
 use operator_pki::{AuthorityRequest, Purpose, ensure_authority};
 use serde_json::json;
 
-use super::support::Desk;
+use super::support::LocalFixture;
 
 #[test]
 fn a_ca_near_its_end_is_told_once_and_is_what_breaks_first() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     // An intermediate lives for five years.
     let made = Timestamp::now() - Duration::from_hours(24 * (5 * 365 - 10));
     let wanted = AuthorityRequest { cluster_name: "factory".into() };

@@ -3,8 +3,8 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_policy::records::Digest;
 
-use super::pipelines::apply;
-use super::support::Desk;
+use super::integrations::apply;
+use super::support::LocalFixture;
 
 pub(super) const FIELDS: &str =
     "topics: [fleet/+/telemetry/flow], limits: {timeout: 120s, fuel: 100000}";
@@ -22,20 +22,20 @@ pub(super) fn refusing(reason: &str, padding: usize) -> Vec<u8> {
     wat::parse_str(source).unwrap()
 }
 
-pub(super) fn until_refused(desk: &Desk, reason: &str) {
+pub(super) fn until_refused(desk: &LocalFixture, reason: &str) {
     desk.until(reason, || {
         let sent = desk.ctl("publish -u pump-17 fleet/pump-17/telemetry/flow 1").output().unwrap();
         String::from_utf8_lossy(&sent.stderr).contains(&format!("extension filter: {reason}"))
     });
 }
 
-fn said(desk: &Desk, line: &str) -> String {
+fn said(desk: &LocalFixture, line: &str) -> String {
     String::from_utf8_lossy(&desk.ctl(line).output().unwrap().stdout).into_owned()
 }
 
 #[test]
 fn a_module_follows_its_source_and_outlives_a_broken_build_and_a_restore() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     let map = format!(
         "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: code}}, binaryData: {{a: '{}'}}}}\n",
         BASE64_STANDARD.encode(refusing("from the map", 0))
@@ -71,7 +71,7 @@ fn a_module_follows_its_source_and_outlives_a_broken_build_and_a_restore() {
     drop(desk);
 
     // This desk has no such file, so only the archive has the module.
-    let mut desk = Desk::with_one_broker().unwrap();
+    let mut desk = LocalFixture::with_one_broker().unwrap();
     desk.edit("cluster.yaml", "replicas: 1", "replicas: 1\n  foundedFrom: Backup");
     apply(&desk, "MqttExtension", "filter", &from_file);
     desk.up();

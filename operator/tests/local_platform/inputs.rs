@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use super::extensions::{FIELDS, refusing, until_refused};
-use super::support::{Desk, OPERATOR};
+use super::support::{LocalFixture, OPERATOR};
 
 fn manifest(kind: &str, spec: &str) -> String {
     format!(
@@ -13,7 +13,7 @@ fn manifest(kind: &str, spec: &str) -> String {
 }
 
 /// Writes an extension and its module to the subdirectory `sub`.
-fn add_extension(desk: &Desk, more: &str) {
+fn add_extension(desk: &LocalFixture, more: &str) {
     std::fs::create_dir(desk.manifest("sub")).unwrap();
     std::fs::write(desk.manifest("sub/a.wasm"), refusing("from sub", 0)).unwrap();
     let spec = format!("{FIELDS}, module: {{file: a.wasm}}{more}");
@@ -22,7 +22,7 @@ fn add_extension(desk: &Desk, more: &str) {
 
 #[test]
 fn a_cluster_runs_from_files_a_directory_and_standard_input() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     add_extension(&desk, "");
     desk.write("unrelated.yaml", "kind: [\n");
     let script = "exec \"$0\" local up --state ../state -f - -f users.yaml,acl.yaml ./acl.yaml \
@@ -42,7 +42,7 @@ fn a_cluster_runs_from_files_a_directory_and_standard_input() {
 
 #[test]
 fn a_missing_path_or_an_empty_pipe_is_rejected_before_any_state_is_written() {
-    let desk = Desk::with_script("#!/bin/sh\n");
+    let desk = LocalFixture::with_script("#!/bin/sh\n");
     let [good, missing] =
         ["acl.yaml", "typo.yaml"].map(|it| desk.manifest(it).display().to_string());
     for (value, cause) in [(&*missing, "No such file"), ("-", "empty"), ("/dev/null", "empty")] {
@@ -55,7 +55,7 @@ fn a_missing_path_or_an_empty_pipe_is_rejected_before_any_state_is_written() {
 
 #[test]
 fn dry_runs_take_files_and_directories() {
-    let desk = Desk::with_script("#!/bin/sh\n");
+    let desk = LocalFixture::with_script("#!/bin/sh\n");
     add_extension(&desk, ", secretRef: {name: key}");
     desk.write(
         "key.yaml",

@@ -1,6 +1,6 @@
 //! Tests `get`, `status` and `down` with and without a running operator.
 
-use super::support::Desk;
+use super::support::LocalFixture;
 
 fn text(output: &std::process::Output) -> String {
     format!(
@@ -12,7 +12,7 @@ fn text(output: &std::process::Output) -> String {
 
 #[test]
 fn get_prints_as_kubectl_does() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_until_ready();
     let all = text(&desk.run("get", &[]));
     assert!(all.contains("mqttcluster.mqtt.dunlin.io/fleet"), "{all}");
@@ -36,7 +36,7 @@ fn get_prints_as_kubectl_does() {
 
 #[test]
 fn what_does_not_exist_is_said() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     let never = desk.run("get", &[]);
     assert!(!never.status.success());
     assert!(text(&never).contains("local up -f DIR"), "{}", text(&never));
@@ -49,7 +49,7 @@ fn what_does_not_exist_is_said() {
 
 #[test]
 fn what_up_prints_works_in_any_folder_and_another_folder_is_told_where_was_looked() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_with_relative_paths();
     desk.is_ready_within("60s");
     desk.until_printed("Ctrl-C stops the brokers");
@@ -72,7 +72,7 @@ fn what_up_prints_works_in_any_folder_and_another_folder_is_told_where_was_looke
 
 #[test]
 fn status_without_an_operator_says_how_to_start_one() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     let status = desk.run("status", &["--wait", "1s"]);
     assert_eq!(status.status.code(), Some(1));
     assert!(text(&status).contains("local up -f DIR"), "{}", text(&status));
@@ -83,7 +83,7 @@ fn status_without_an_operator_says_how_to_start_one() {
 
 #[test]
 fn down_stops_what_runs_and_is_content_when_nothing_does() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_until_ready();
     let down = desk.run("down", &[]);
     assert!(down.status.success() && text(&down).contains("stopped in"), "{}", text(&down));
@@ -100,7 +100,7 @@ fn down_stops_what_runs_and_is_content_when_nothing_does() {
 
 #[test]
 fn a_second_operator_on_the_same_state_is_refused() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_until_ready();
     let manifests = desk.state("../m");
     let second = desk.run("up", &["-f", &manifests.to_string_lossy()]);

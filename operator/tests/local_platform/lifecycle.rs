@@ -2,11 +2,11 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::support::{Desk, is_alive};
+use super::support::{LocalFixture, is_alive};
 
 #[test]
 fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     desk.until_printed("Ctrl-C stops the brokers");
     let printed = desk.printed();
@@ -36,9 +36,9 @@ fn the_quickstart_becomes_ready_and_says_what_a_person_needs() {
 
 #[test]
 fn starting_again_keeps_everything_and_writes_no_user_anew() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
-    let kept = |desk: &Desk| {
+    let kept = |desk: &LocalFixture| {
         let cluster = desk.ready_cluster();
         let nodes: Vec<_> = cluster["status"]["brokers"]
             .as_array()
@@ -55,8 +55,9 @@ fn starting_again_keeps_everything_and_writes_no_user_anew() {
             desk.read("secrets/fleet-ca/root.key"),
         )
     };
-    let written =
-        |desk: &Desk, file: &str| std::fs::metadata(desk.state(file)).unwrap().modified().unwrap();
+    let written = |desk: &LocalFixture, file: &str| {
+        std::fs::metadata(desk.state(file)).unwrap().modified().unwrap()
+    };
     let user = "objects/default/mqttusers/pump-17.json";
     let (before, at) = (kept(&desk), written(&desk, user));
     desk.stop();
@@ -67,7 +68,7 @@ fn starting_again_keeps_everything_and_writes_no_user_anew() {
 
 #[test]
 fn a_broker_that_is_killed_is_started_again() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     let victim = desk.broker_pids()[1];
     test_kit::signal("KILL", victim);
@@ -78,7 +79,7 @@ fn a_broker_that_is_killed_is_started_again() {
 
 #[test]
 fn brokers_do_not_outlive_an_operator_that_is_killed() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     let pids = desk.broker_pids();
     assert_eq!(pids.len(), 3);
@@ -90,7 +91,7 @@ fn brokers_do_not_outlive_an_operator_that_is_killed() {
 
 #[test]
 fn the_leader_is_stopped_last_and_the_exit_code_is_0() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     test_kit::signal("INT", desk.operator_pid());
     assert_eq!(desk.ended(), Some(0));
@@ -108,9 +109,9 @@ fn the_leader_is_stopped_last_and_the_exit_code_is_0() {
 
 #[test]
 fn a_lost_disk_comes_back_under_another_identity() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
-    let identity = |desk: &Desk| {
+    let identity = |desk: &LocalFixture| {
         desk.ready_cluster()["status"]["brokers"][2]["nodeID"]
             .as_str()
             .unwrap_or_default()
@@ -130,7 +131,7 @@ fn a_lost_disk_comes_back_under_another_identity() {
 
 #[test]
 fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     let before = desk.ready_cluster()["status"]["policy"]["revision"].clone();
     assert!(before.is_string(), "{before}");
@@ -156,7 +157,7 @@ fn a_damaged_authority_is_named_and_what_is_there_serves_on() {
 
 #[test]
 fn clients_connect_to_the_address_that_was_asked_for_and_find_it_in_the_certificate() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     // Another one of this machine than that of localhost.
     desk.up_with("--client-address=127.0.0.2");
     desk.is_ready_within("60s");

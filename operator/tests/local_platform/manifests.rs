@@ -1,13 +1,13 @@
 //! Tests live manifest edits: valid ones are enforced, invalid ones are reported with a remedy.
 
-use super::support::{Desk, is_alive};
+use super::support::{LocalFixture, is_alive};
 
 #[test]
 fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     desk.until_printed("Ctrl-C stops");
-    let revision = |desk: &Desk| desk.object("mqa", "pumps")["status"]["revision"].clone();
+    let revision = |desk: &LocalFixture| desk.object("mqa", "pumps")["status"]["revision"].clone();
     let before = revision(&desk);
 
     desk.edit("acl.yaml", "telemetry", "measurements");
@@ -36,7 +36,7 @@ fn edits_additions_and_deletions_are_enforced_and_told_in_one_line_each() {
 
 #[test]
 fn a_bad_manifest_says_what_to_change_and_stops_nothing_else() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_until_ready();
     desk.edit("users.yaml", "password: {}", "password: {}\n    x509: {}");
     desk.until_printed("authentication requires exactly one of password and x509");
@@ -52,7 +52,7 @@ fn a_bad_manifest_says_what_to_change_and_stops_nothing_else() {
 
 #[test]
 fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_run() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     let head = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: ";
     desk.write("no-yaml.yaml", "kind: [\n");
     desk.write("empty.yaml", "");
@@ -107,7 +107,7 @@ fn manifests_that_are_wrong_from_the_start_are_told_one_by_one_and_the_others_ru
 
 #[test]
 fn what_only_the_operator_can_see_becomes_a_condition_of_that_object() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.write(
         "odd.yaml",
         "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttUser\nmetadata: {name: chosen}\nspec: {clusterRef: {name: fleet}, authentication: {password: {secretRef: {name: chosen}}}}\n\
@@ -126,7 +126,9 @@ fn what_only_the_operator_can_see_becomes_a_condition_of_that_object() {
 
 #[test]
 fn an_older_version_runs_with_the_program_and_a_newer_one_becomes_a_condition() {
-    let Some(mut desk) = Desk::with_brokers_after("export DUNLIN_VERSION=7.2.0") else { return };
+    let Some(mut desk) = LocalFixture::with_brokers_after("export DUNLIN_VERSION=7.2.0") else {
+        return;
+    };
     let head = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}";
     desk.write("cluster.yaml", &format!("{head}\nspec: {{version: 0.1.0, replicas: 1}}\n"));
     desk.up_until_ready();
@@ -143,7 +145,7 @@ fn an_older_version_runs_with_the_program_and_a_newer_one_becomes_a_condition() 
 
 #[test]
 fn brokers_are_added_and_removed_while_the_others_run_on() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     let before = desk.broker_pids();
     desk.edit("cluster.yaml", "replicas: 3", "replicas: 5");
@@ -175,7 +177,7 @@ fn brokers_are_added_and_removed_while_the_others_run_on() {
 
 #[test]
 fn another_configuration_restarts_the_brokers_one_at_a_time() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.edit("cluster.yaml", "replicas: 3", "replicas: 3\n  rollout: {minimumStable: 1s}");
     desk.up_until_ready();
     let before = desk.broker_pids();
@@ -191,7 +193,7 @@ fn another_configuration_restarts_the_brokers_one_at_a_time() {
 
 #[test]
 fn a_deleted_cluster_stops_its_brokers_and_comes_back_with_all_it_had() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     let id = desk.object("mqc", "fleet")["status"]["clusterID"].clone();
     let text = "apiVersion: mqtt.dunlin.io/v1alpha1\nkind: MqttCluster\nmetadata: {name: fleet}\nspec: {version: 0.1.0, replicas: 3}\n";
@@ -206,7 +208,7 @@ fn a_deleted_cluster_stops_its_brokers_and_comes_back_with_all_it_had() {
 
 #[test]
 fn a_user_that_is_deleted_and_made_again_has_a_status_of_its_own() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_until_ready();
     desk.until_printed("Ctrl-C stops");
     let users = std::fs::read_to_string(desk.manifest("users.yaml")).unwrap();
@@ -228,7 +230,7 @@ fn a_user_that_is_deleted_and_made_again_has_a_status_of_its_own() {
 
 #[test]
 fn credentials_of_a_user_that_was_deleted_while_nothing_ran_go_and_a_slip_keeps_them() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     desk.up_until_ready();
     desk.stop();
     let password = desk.read("secrets/pump-17-mqtt/password");

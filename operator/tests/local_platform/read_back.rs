@@ -5,13 +5,13 @@ use std::time::Duration;
 use operator::broker_admin::{AdminIdentity, BrokerEndpoint, HttpsAdmin};
 use operator::policy_sync::{recall_access, survey};
 use operator_api::{MqttAcl, MqttUser};
+use operator_core::access_control::{Driver, RetrySchedule};
 use operator_core::cluster::{ClusterFacts, validate};
 use operator_core::decode::decode;
 use operator_core::policy::{UserCredential, UserInput};
-use operator_core::rights::{Driver, RetrySchedule};
 use serde_json::{Value, json};
 
-use super::support::Desk;
+use super::support::LocalFixture;
 
 const LIMITS: &str = "password: {}
   groups: [pumps]
@@ -22,7 +22,7 @@ const DENY: &str = "- group: pumps
   rules:
     - {effect: Deny, actions: [Publish, Subscribe], topics: ['valves/%c']}";
 
-fn connect(desk: &Desk) -> (HttpsAdmin, BrokerEndpoint) {
+fn connect(desk: &LocalFixture) -> (HttpsAdmin, BrokerEndpoint) {
     let entry = |key: &str| (key.into(), desk.read(&format!("secrets/fleet-admin/{key}")).into());
     let identity =
         AdminIdentity::from_secret_data(&["ca.crt", "tls.crt", "tls.key"].map(entry).into());
@@ -34,7 +34,7 @@ fn connect(desk: &Desk) -> (HttpsAdmin, BrokerEndpoint) {
 
 #[tokio::test]
 async fn unreadable_users_and_acls_keep_the_records_of_a_real_broker_including_quotas() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.edit("users.yaml", "password: {}", LIMITS);
     desk.edit("acl.yaml", "pump}}\n  rules:", &format!("pump}}}}\n    {DENY}"));
     desk.up_until_ready();

@@ -1,11 +1,11 @@
 //! Tests maintenance windows and rollbacks with real brokers.
 
-use super::support::Desk;
+use super::support::LocalFixture;
 
 #[test]
 fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them() {
     // The real broker, except that it doesn't know one setting.
-    let Some(mut desk) = Desk::with_brokers_after(
+    let Some(mut desk) = LocalFixture::with_brokers_after(
         "for word; do grep -qs '^workers = 3' -- \"$word\" && exit 3; done",
     ) else {
         return;
@@ -30,7 +30,7 @@ fn new_settings_wait_for_their_window_and_go_back_when_the_broker_refuses_them()
 
 #[test]
 fn a_held_feature_level_stays_until_the_hold_is_taken_away() {
-    let Some(mut desk) = Desk::with_brokers() else { return };
+    let Some(mut desk) = LocalFixture::with_brokers() else { return };
     // The cap stands in for an older program.
     let capped = "0s}\n  brokerConfig: {cluster: {feature_level_max: 2}}";
     let spec = format!("replicas: 1\n  rollout: {{minimumStable: {capped}");

@@ -5,22 +5,22 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::support::Desk;
+use super::support::LocalFixture;
 
-fn desk() -> Option<Desk> {
+fn desk() -> Option<LocalFixture> {
     if !test_kit::has(&["openssl", "mosquitto_pub"]) {
         return None;
     }
-    Desk::with_brokers()
+    LocalFixture::with_brokers()
 }
 
-fn set_authority(desk: &Desk, authority: &Value) {
+fn set_authority(desk: &LocalFixture, authority: &Value) {
     let cluster = json!({"apiVersion": "mqtt.dunlin.io/v1alpha1", "kind": "MqttCluster",
         "metadata": {"name": "fleet"}, "spec": {"version": "0.1.0", "tls": {"authority": authority}}});
     desk.write("cluster.yaml", &cluster.to_string());
 }
 
-fn until_phase(desk: &Desk, phase: &str) -> Value {
+fn until_phase(desk: &LocalFixture, phase: &str) -> Value {
     let status = || desk.object("mqttcluster", "fleet")["status"]["authority"].clone();
     desk.until(phase, || {
         let status = status();
@@ -36,7 +36,7 @@ struct Device {
 }
 
 impl Device {
-    fn new(desk: &Desk) -> Self {
+    fn new(desk: &LocalFixture) -> Self {
         let folder = tempfile::tempdir().unwrap();
         for entry in ["ca.crt", "tls.crt", "tls.key"] {
             let content = desk.read(&format!("secrets/control-room-mqtt/{entry}"));
@@ -107,7 +107,7 @@ const COMPANY: &str = "set -e
             -extfile extensions -out $ca.crt
     done";
 
-fn give(desk: &Desk, company: &Path, certificate: &str, key: &str) {
+fn give(desk: &LocalFixture, company: &Path, certificate: &str, key: &str) {
     let read = |file: &str| std::fs::read_to_string(company.join(file)).unwrap();
     let secret = json!({"apiVersion": "v1", "kind": "Secret",
         "metadata": {"name": "plant", "labels": {"mqtt.dunlin.io/watch": "true"}},
@@ -148,7 +148,7 @@ fn a_brought_ca_is_replaced_in_phases_and_a_half_written_secret_changes_nothing(
 
 #[test]
 fn a_write_of_the_authority_that_was_interrupted_is_finished_at_the_next_start() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     desk.up_until_ready();
     desk.stop();
     let files = std::fs::read_dir(desk.state("secrets/fleet-ca")).unwrap();

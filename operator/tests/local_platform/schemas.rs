@@ -1,9 +1,9 @@
 //! Tests a schema from a ConfigMap in local mode, with a real broker.
 
-use super::pipelines::apply;
-use super::support::Desk;
+use super::integrations::apply;
+use super::support::LocalFixture;
 
-fn passes(desk: &Desk, payload: &str) -> bool {
+fn passes(desk: &LocalFixture, payload: &str) -> bool {
     let line = format!("publish -u pump-17 fleet/pump-17/telemetry/flow {payload}");
     let sent = desk.ctl(&line).output().unwrap();
     assert!(
@@ -15,7 +15,7 @@ fn passes(desk: &Desk, payload: &str) -> bool {
 
 #[test]
 fn a_schema_follows_its_config_map_and_outlives_an_incompatible_edit_during_a_restart() {
-    let Some(mut desk) = Desk::with_one_broker() else { return };
+    let Some(mut desk) = LocalFixture::with_one_broker() else { return };
     let map = "{apiVersion: v1, kind: ConfigMap, metadata: {name: flow}, \
                data: {flow.yaml: '{type: number, maximum: 200}'}}\n";
     desk.write("map.yaml", map);

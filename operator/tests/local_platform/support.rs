@@ -16,13 +16,13 @@ pub(crate) fn broker() -> Option<PathBuf> {
 }
 
 /// Manifests and state; what runs on them is stopped when this is dropped.
-pub(crate) struct Desk {
+pub(crate) struct LocalFixture {
     up: Option<Process>,
     dir: tempfile::TempDir,
     broker: PathBuf,
 }
 
-impl Desk {
+impl LocalFixture {
     /// With real brokers; `None` when they are not built, and the test is left out.
     pub(crate) fn with_brokers() -> Option<Self> {
         let Some(broker) = broker() else {

@@ -13,7 +13,7 @@ use broker_policy::Policy;
 use broker_records::{Digest, Opaque};
 use mqtt_protocol::topic::matches;
 
-use crate::rights::View;
+use crate::access_control::View;
 
 /// The statuses of extensions, by broker.
 type Reports = BTreeMap<String, Vec<IntegrationStatus>>;

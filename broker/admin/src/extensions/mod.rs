@@ -10,17 +10,17 @@ use broker_admin_api::{
 };
 use broker_extension::ExtensionRecord;
 use broker_process::blocking::spawn_blocking;
-use broker_records::audit::{Note, cut};
+use broker_records::audit::{AuditNote, cut};
 use broker_records::{Actor, RecordKey, Via};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::AdminContext;
+use super::access_control::with_view;
+use super::api_error::ApiError;
 use super::caller::Caller;
 use super::clients::Disconnect;
-use super::peers::{Question, Served, everywhere};
-use super::refusal::Refusal;
-use super::rights::with_view;
+use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, get, post};
 
 pub(super) use describe::at_delivery;
@@ -35,8 +35,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<Statuses>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<Statuses>()]
 }
 
 /// Peer query for the status of all extensions, or of one with its log.
@@ -45,11 +45,11 @@ struct Statuses {
     only: Option<String>,
 }
 
-impl Question for Statuses {
+impl PeerQuery for Statuses {
     const NAME: &'static str = "extensions";
     type Part = Vec<IntegrationStatus>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let (kinds, kind) = (context.kinds.clone(), IntegrationKind::Extension);
         Ok(spawn_blocking(move || kinds.status(kind, self.only.as_deref())).await?)
     }
@@ -84,13 +84,13 @@ async fn read(
     }
     if !answer.summary.tally.log.is_empty() {
         let detail = format!("read the log of the extension {}", answer.summary.name);
-        broker_services::audit::acted(Note::action(actor, detail));
+        broker_services::audit::acted(AuditNote::action(actor, detail));
     }
     Ok(Json(Gathered { answer, silent }))
 }
 
-fn missing(name: &str) -> Refusal {
-    Refusal::new(Reason::NotFound, format!("there is no extension {:?}", cut(name)))
+fn missing(name: &str) -> ApiError {
+    ApiError::new(Reason::NotFound, format!("there is no extension {:?}", cut(name)))
 }
 
 /// Executes disconnect requests from local extensions until dropped.

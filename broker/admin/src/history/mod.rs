@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use broker_process::blocking::spawn_blocking;
 use broker_process::sync::lock;
 
-use crate::parts::AdminParts;
+use crate::components::AdminParts;
 use archive::SAMPLE_SECONDS;
 use file::HistoryFile;
 

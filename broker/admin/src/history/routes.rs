@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 
 use super::{RANGE_SECONDS, Row, Window, since_1970};
 use crate::AdminContext;
-use crate::peers::{Question, Served, everywhere};
-use crate::refusal::Refusal;
+use crate::api_error::ApiError;
+use crate::peer_query::{PeerQuery, QueryHandler, everywhere};
 use crate::route::{Answer, Call, Route, post};
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![post(Viewer, path::METRICS_HISTORY, history, "Returns up to 7 days of metrics.")]
 }
 
-pub(crate) fn questions() -> Vec<Served> {
-    vec![Served::of::<Samples>()]
+pub(crate) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<Samples>()]
 }
 
 #[derive(Serialize, Deserialize)]
@@ -29,11 +29,11 @@ struct Samples {
     broker: Option<String>,
 }
 
-impl Question for Samples {
+impl PeerQuery for Samples {
     const NAME: &'static str = "history";
     type Part = Vec<Option<Row>>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         if self.broker.is_some_and(|name| name != context.links.name()) {
             return Ok(Vec::new());
         }
@@ -49,7 +49,7 @@ async fn history(
     if !RANGE_SECONDS.contains(&range_seconds) {
         let (least, most) = RANGE_SECONDS.into_inner();
         let message = format!("range_seconds must be from {least} to {most}");
-        return Err(Refusal::new(Reason::InvalidField, message));
+        return Err(ApiError::new(Reason::InvalidField, message));
     }
     let window = Window::until(since_1970(), range_seconds);
     let mut parts =
@@ -58,7 +58,7 @@ async fn history(
         parts.silent.retain(|silent| silent.broker == name);
         if parts.silent.is_empty() && !parts.given.contains_key(&name) {
             let message = format!("there is no broker {name:?}: the overview lists the brokers");
-            return Err(Refusal::new(Reason::InvalidField, message));
+            return Err(ApiError::new(Reason::InvalidField, message));
         }
     }
     let join = move || parts.joined(|given| window.join(&Vec::from_iter(given.into_values())));

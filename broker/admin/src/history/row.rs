@@ -8,8 +8,8 @@ use broker_cluster::threads::WorkerReading;
 use serde::{Deserialize, Serialize};
 
 use super::Window;
+use crate::components::AdminParts;
 use crate::metrics::DROPS;
-use crate::parts::AdminParts;
 
 /// Column indices. Files and peers depend on them, so they must not change.
 #[derive(Clone, Copy)]

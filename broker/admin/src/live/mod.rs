@@ -1,9 +1,9 @@
 //! Live views: packet traces, watched topic filters and the topic tree.
 //!
-//! A poll goes to every broker, where [`desk`] renews the view's lease, installs taps on the
+//! A poll goes to every broker, where [`collector`] renews the view's lease, installs taps on the
 //! workers and collects their captures. `views` and `tree` are pure.
 
-mod desk;
+mod collector;
 mod tree;
 mod views;
 
@@ -18,23 +18,23 @@ use broker_admin_api::{
     Gathered, Reason, TopicTree, TraceEvent, TracePage, TraceRequest, TreeRequest, WatchPage,
     WatchRequest, WatchedMessage, path,
 };
-use broker_core::tap::{Seen, Subject};
+use broker_core::capture::{Subject, TapEntry};
 use broker_core::topic::{is_shared, validate_filter};
 use broker_policy::{Policy, RecordKey};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-pub(super) use desk::Desk;
-use desk::{Part, Read};
+pub(super) use collector::CollectorHandle;
+use collector::{Part, Read};
 use tree::TreeQuery;
-use views::Wish;
+use views::ViewSpec;
 
 use super::AdminContext;
+use super::api_error::ApiError;
 use super::caller::Caller;
-use super::console::invalid;
-use super::peers::{Parts, Question, Served, everywhere};
-use super::refusal::Refusal;
+use super::peer_query::{PeerQuery, PeerResponses, QueryHandler, everywhere};
+use super::record_edits::invalid;
 use super::route::{Answer, Call, Route, post};
 
 const ID_BYTES_MAX: usize = 64;
@@ -48,8 +48,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<Poll>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<Poll>()]
 }
 
 /// The next ring buffer sequence number, by broker name.
@@ -57,16 +57,16 @@ type Cursor = BTreeMap<String, u64>;
 
 #[derive(Serialize, Deserialize)]
 struct Poll {
-    wish: Wish,
+    wish: ViewSpec,
     cursor: Cursor,
     tree: Option<TreeQuery>,
 }
 
-impl Question for Poll {
+impl PeerQuery for Poll {
     const NAME: &'static str = "live-view";
     type Part = Part;
 
-    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Part, Refusal> {
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Part, ApiError> {
         let from = self.cursor.get(context.links.name()).copied();
         let read = self.tree.map_or(Read::From(from), Read::Tree);
         context.live.ask(&context.workers, actor, self.wish, read).await
@@ -74,22 +74,26 @@ impl Question for Poll {
 }
 
 /// Validates and audits a view locally, then polls all brokers.
-async fn poll(context: &AdminContext, caller: &Caller, poll: Poll) -> Result<Parts<Part>, Refusal> {
-    let Wish { id, has_payloads, .. } = &poll.wish;
+async fn poll(
+    context: &AdminContext,
+    caller: &Caller,
+    poll: Poll,
+) -> Result<PeerResponses<Part>, ApiError> {
+    let ViewSpec { id, has_payloads, .. } = &poll.wish;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if !(1..=ID_BYTES_MAX).contains(&id.len()) || !id.bytes().all(is_plain) {
         return Err(invalid(format!("id: must be 1 to {ID_BYTES_MAX} letters, digits, - or _")));
     }
     if *has_payloads && caller.role < Operator {
         let message = "payloads need the role operator: retry without them";
-        return Err(Refusal::new(Reason::Forbidden, message));
+        return Err(ApiError::new(Reason::Forbidden, message));
     }
     let actor = caller.actor();
     context.live.ask(&context.workers, &actor, poll.wish.clone(), Read::Nothing).await?;
     everywhere(context, &actor, poll).await
 }
 
-fn checked_filter(filter: String) -> Result<String, Refusal> {
+fn checked_filter(filter: String) -> Result<String, ApiError> {
     validate_filter(&filter).map_err(|problem| invalid(problem.to_string()))?;
     match is_shared(&filter) {
         true => Err(invalid("no topic begins with $share: use the filter after the share name")),
@@ -107,9 +111,9 @@ fn end_of(parts: &BTreeMap<String, Part>) -> (u64, bool) {
 async fn read_on(
     context: &AdminContext,
     caller: &Caller,
-    wish: Wish,
+    wish: ViewSpec,
     cursor: Option<String>,
-) -> Result<Gathered<(Vec<(String, Seen)>, TracePage)>, Refusal> {
+) -> Result<Gathered<(Vec<(String, TapEntry)>, TracePage)>, ApiError> {
     let cursor = cursor.map(|text| serde_json::from_str::<Cursor>(&text)).transpose();
     let cursor = cursor.map_err(|_| invalid("cursor: use the last response's, or omit it"))?;
     let mut cursor = cursor.unwrap_or_default();
@@ -139,16 +143,16 @@ async fn trace(
         (None, Some(filter)) => Subject::Topic(checked_filter(filter)?),
         _ => return Err(invalid("specify either client_id or topic")),
     };
-    let wish = Wish { id, subject, has_payloads: payloads };
+    let wish = ViewSpec { id, subject, has_payloads: payloads };
     let Gathered { answer: (entries, page), silent } =
         read_on(&context, &caller, wish, cursor).await?;
     let policy = context.records.current();
     let event = |(broker, seen)| match seen {
-        Seen::Event(event) => {
+        TapEntry::Event(event) => {
             let origin = event.role.as_deref().and_then(|role| origin_of(&policy, role));
             Some(TraceEvent { broker, origin, ..event })
         }
-        Seen::Message(_) => None,
+        TapEntry::Message(_) => None,
     };
     let events = entries.into_iter().filter_map(event).collect();
     Ok(Json(Gathered { answer: TracePage { events, ..page }, silent }))
@@ -164,12 +168,13 @@ async fn watch(
     Call(context, caller, body): Call<WatchRequest, Caller>,
 ) -> Answer<Gathered<WatchPage>> {
     let WatchRequest { id, filter, cursor } = body;
-    let wish = Wish { id, subject: Subject::Messages(checked_filter(filter)?), has_payloads: true };
+    let wish =
+        ViewSpec { id, subject: Subject::Messages(checked_filter(filter)?), has_payloads: true };
     let Gathered { answer: (entries, page), silent } =
         read_on(&context, &caller, wish, cursor).await?;
     let message = |(broker, seen)| match seen {
-        Seen::Message(message) => Some(WatchedMessage { broker, ..message }),
-        Seen::Event(_) => None,
+        TapEntry::Message(message) => Some(WatchedMessage { broker, ..message }),
+        TapEntry::Event(_) => None,
     };
     let messages = entries.into_iter().filter_map(message).collect();
     let TracePage { cursor, dropped, ends_at, ended, .. } = page;
@@ -185,7 +190,7 @@ async fn topics(
     }
     let search = search.filter(|text| !text.is_empty());
     let query = TreeQuery { open: open.into_iter().collect(), search };
-    let wish = Wish { id, subject: Subject::AllTopics, has_payloads: payloads };
+    let wish = ViewSpec { id, subject: Subject::AllTopics, has_payloads: payloads };
     let question = Poll { wish, cursor: Cursor::new(), tree: Some(query.clone()) };
     let parts = poll(&context, &caller, question).await?;
     let joined = move || {

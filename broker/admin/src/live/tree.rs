@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use broker_admin_api::{LastMessage, Payload, TopicNode, TopicTree, TreeCut};
-use broker_core::tap::{Count, LastSeen, Tally};
+use broker_core::capture::{Count, LastSeen, TopicStats};
 use broker_core::types::Millis;
 use serde::{Deserialize, Serialize};
 
@@ -70,9 +70,9 @@ impl Sample {
 
 /// An exponentially decaying sum.
 #[derive(Debug, Clone, Copy, Default)]
-struct Fading(f64, Millis);
+struct DecayingSum(f64, Millis);
 
-impl Fading {
+impl DecayingSum {
     fn at(self, now: Millis) -> f64 {
         self.0 * (-(now.since(self.1) as f64) / RATE_MILLIS).exp()
     }
@@ -89,8 +89,8 @@ struct Node {
     hash: u32,
     messages: u64,
     own_messages: u64,
-    recent_messages: Fading,
-    recent_bytes: Fading,
+    recent_messages: DecayingSum,
+    recent_bytes: DecayingSum,
     last_at_ms: u64,
     last: Option<LastSeen>,
 }
@@ -142,7 +142,7 @@ pub(super) struct Tree {
     root: Node,
     since: Millis,
     /// Observation time. It decays like the counts, so their quotient is the rate.
-    recent_seconds: Fading,
+    recent_seconds: DecayingSum,
     nodes: usize,
     bytes: usize,
     cut: TreeCut,
@@ -151,11 +151,11 @@ pub(super) struct Tree {
 impl Tree {
     pub(super) fn new(now: Millis) -> Self {
         let (root, cut) = Default::default();
-        Self { root, since: now, recent_seconds: Fading(0.0, now), nodes: 0, bytes: 0, cut }
+        Self { root, since: now, recent_seconds: DecayingSum(0.0, now), nodes: 0, bytes: 0, cut }
     }
 
     /// Adds the workers' counts since the last call.
-    pub(super) fn add(&mut self, now: Millis, tallies: Vec<Tally>) {
+    pub(super) fn add(&mut self, now: Millis, tallies: Vec<TopicStats>) {
         self.recent_seconds.add(now, now.since(self.recent_seconds.1) as f64 / 1000.0);
         for tally in tallies {
             self.root.count(now, Count { messages: tally.messages, bytes: 0 });
@@ -228,8 +228,8 @@ impl Tree {
         TreePart { totals, nodes }
     }
 
-    fn rate(&self, recent: Fading) -> f64 {
-        let Fading(seconds, now) = self.recent_seconds;
+    fn rate(&self, recent: DecayingSum) -> f64 {
+        let DecayingSum(seconds, now) = self.recent_seconds;
         if seconds > 0.0 { recent.at(now) / seconds } else { 0.0 }
     }
 

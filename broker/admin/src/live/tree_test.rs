@@ -1,14 +1,14 @@
 //! Tests of the topic tree: counts, rates, limits and merging.
 
 use broker_admin_api::TopicTree;
-use broker_core::tap::{Count, LastSeen, Tally};
+use broker_core::capture::{Count, LastSeen, TopicStats};
 use broker_core::types::Millis;
 
 use super::tree::{Tree, TreeQuery, join};
 
 /// One message of ten bytes on each topic.
-fn tally<T: AsRef<str>>(at_ms: u64, topics: impl IntoIterator<Item = T>) -> Vec<Tally> {
-    let mut tally = Tally::default();
+fn tally<T: AsRef<str>>(at_ms: u64, topics: impl IntoIterator<Item = T>) -> Vec<TopicStats> {
+    let mut tally = TopicStats::default();
     for topic in topics {
         let last = LastSeen { at_ms, bytes: 10, payload: Some(vec![1]), ..LastSeen::default() };
         tally.topics.insert(topic.as_ref().into(), (Count { messages: 1, bytes: 10 }, last));

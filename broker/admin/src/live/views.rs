@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use broker_core::tap::{Catch, Seen, Subject, TAPS_MAX, TapSpec};
+use broker_core::capture::{Capture, Subject, TAPS_MAX, TapEntry, TapSpec};
 use broker_core::types::Millis;
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ const RING_BYTES_MAX: usize = 1 << 20;
 
 /// A requested view. The same `id` with a different subject is a different view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct ViewSpec {
     pub(super) id: String,
     pub(super) subject: Subject,
     pub(super) has_payloads: bool,
@@ -44,7 +44,7 @@ pub(super) struct Lease {
 /// Ring buffer entries from a given sequence number.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Page {
-    pub(super) seen: Vec<Seen>,
+    pub(super) seen: Vec<TapEntry>,
     pub(super) dropped: u64,
     pub(super) next: u64,
 }
@@ -53,11 +53,11 @@ pub(super) struct Page {
 struct View {
     number: u64,
     owner: String,
-    wish: Wish,
+    wish: ViewSpec,
     ends_at: Millis,
     polled_at: Millis,
     /// Dropped entries have numbers too, so a reader can tell how many it has missed.
-    ring: VecDeque<(u64, Seen)>,
+    ring: VecDeque<(u64, TapEntry)>,
     bytes: usize,
     first: u64,
     next: u64,
@@ -75,7 +75,12 @@ impl Views {
     }
 
     /// Starts the view or renews its lease.
-    pub(super) fn renew(&mut self, now: Millis, owner: &str, wish: &Wish) -> Result<Lease, Full> {
+    pub(super) fn renew(
+        &mut self,
+        now: Millis,
+        owner: &str,
+        wish: &ViewSpec,
+    ) -> Result<Lease, Full> {
         self.expire(now);
         let known = self.views.iter().position(|view| view.owner == owner && view.wish == *wish);
         let position = known.map_or_else(|| self.begin(now, owner, wish), Ok)?;
@@ -85,7 +90,7 @@ impl Views {
         Ok(Lease { number, is_new: known.is_none(), ends_at, has_ended: ends_at <= now })
     }
 
-    fn begin(&mut self, now: Millis, owner: &str, wish: &Wish) -> Result<usize, Full> {
+    fn begin(&mut self, now: Millis, owner: &str, wish: &ViewSpec) -> Result<usize, Full> {
         if self.views.iter().filter(|view| view.owner == owner).count() >= VIEWS_OF_ONE_MAX {
             self.end_idle(now, Some(owner)).ok_or(Full::OfCaller)?;
         } else if self.views.len() >= TAPS_MAX {
@@ -130,7 +135,7 @@ impl Views {
         self.views.iter().filter(|view| view.ends_at > now).map(tap).collect()
     }
 
-    pub(super) fn add(&mut self, number: u64, catch: Catch) {
+    pub(super) fn add(&mut self, number: u64, catch: Capture) {
         let Some(view) = self.views.iter_mut().find(|view| view.number == number) else { return };
         for seen in catch.seen {
             view.bytes += seen.bytes();
@@ -153,7 +158,7 @@ impl Views {
         let from =
             from.filter(|from| (view.first..=view.next).contains(from)).unwrap_or(view.first);
         let later = view.ring.iter().skip_while(|(at, _)| *at < from);
-        let seen: Vec<Seen> = later.map(|(_, seen)| seen.clone()).collect();
+        let seen: Vec<TapEntry> = later.map(|(_, seen)| seen.clone()).collect();
         Page { dropped: view.next - from - seen.len() as u64, seen, next: view.next }
     }
 }
@@ -166,12 +171,12 @@ mod tests {
 
     const START: Millis = Millis(1_000_000);
 
-    fn wish(id: usize) -> Wish {
-        Wish { id: id.to_string(), subject: Subject::Messages("#".into()), has_payloads: true }
+    fn wish(id: usize) -> ViewSpec {
+        ViewSpec { id: id.to_string(), subject: Subject::Messages("#".into()), has_payloads: true }
     }
 
-    fn catch(messages: usize, topic_bytes: usize, dropped: u64) -> Catch {
-        let message = Seen::Message(WatchedMessage {
+    fn catch(messages: usize, topic_bytes: usize, dropped: u64) -> Capture {
+        let message = TapEntry::Message(WatchedMessage {
             at_ms: 0,
             broker: String::new(),
             topic: "t".repeat(topic_bytes),
@@ -181,7 +186,7 @@ mod tests {
             payload: Default::default(),
             properties: Default::default(),
         });
-        let mut catch = Catch::default();
+        let mut catch = Capture::default();
         (catch.seen, catch.dropped) = (vec![message; messages], dropped);
         catch
     }

@@ -11,14 +11,14 @@ use broker_records::audit::cut;
 use broker_records::{Actor, Kind, Owner};
 use serde::{Deserialize, Serialize};
 
+use super::audit_quota::ViewerAction;
 use super::browser::Page;
-use super::failures::Party;
-use super::trail::Deed;
+use super::rate_limit::LoginSource;
 use super::{BODY_BYTES_MAX, Basis, Grant, Source, fingerprint, invalid, now, refuse, session};
-use crate::caller::{Caller, Claim, Denial};
-use crate::refusal::Refusal;
+use crate::api_error::ApiError;
+use crate::caller::{AuthResult, Caller, Denial};
 use crate::route::{Answer, Body, Call, Route, get, post};
-use crate::{AdminContext, console};
+use crate::{AdminContext, record_edits};
 
 /// Name prefix of callers with a local account.
 pub(super) const ACCOUNT_PREFIX: &str = "account:";
@@ -60,22 +60,22 @@ impl Account {
 /// Authenticates a username and password.
 pub(super) async fn claim(
     context: &AdminContext,
-    party: Party,
+    party: LoginSource,
     name: &str,
     password: String,
-) -> Result<Claim, Refusal> {
+) -> Result<AuthResult, ApiError> {
     let (desk, account) = (&context.desk, context.records.current().get::<Account>(name));
     // Audit only existing account names: other text could be a password.
     let shown = account.as_ref().map(|_| format!("{ACCOUNT_PREFIX}{name}")).unwrap_or_default();
     if let Err(denial) = desk.failures.count(party, Some(name)) {
-        return Ok(Claim { name: shown, ..Claim::nameless(denial) });
+        return Ok(AuthResult { name: shown, ..AuthResult::nameless(denial) });
     }
     let fits = desk.hashes.verify(account.as_ref().map(|it| it.password.clone()), password).await;
     if !matches!(fits, Ok(false)) {
         desk.failures.take_back(party, Some(name));
     }
     let (true, Some(account)) = (fits?, account) else {
-        return Ok(Claim { name: shown, ..Claim::nameless(Denial::WrongPassword) });
+        return Ok(AuthResult { name: shown, ..AuthResult::nameless(Denial::WrongPassword) });
     };
     let basis = Basis::new(Source::Account(account.stamp()), i64::MAX);
     Ok(session::claim_of(context, Grant { name: shown, role: account.summary.role, basis }))
@@ -107,11 +107,11 @@ async fn set(Call(context, actor, body): Call<AccountRequest>) -> Answer<RoleCha
     let (old, now) = (context.records.current().get::<Account>(&name), now());
     let created_at = old.map_or(now, |old| old.summary.created_at);
     let summary = AccountSummary { name, role, created_at, password_changed_at: now };
-    console::put(&context, &actor, &Account { summary, password }, |_| Ok(())).await.map(Json)
+    record_edits::put(&context, &actor, &Account { summary, password }, |_| Ok(())).await.map(Json)
 }
 
 async fn remove(Call(context, actor, body): Call<NameRequest>) -> Answer<RoleChanged> {
-    console::remove::<Account>(&context, &actor, &body.name).await.map(Json)
+    record_edits::remove::<Account>(&context, &actor, &body.name).await.map(Json)
 }
 
 /// The account's other sessions end, and this one gets a new cookie.
@@ -120,14 +120,14 @@ async fn change_password(
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     body: Body<PasswordRequest>,
-) -> Result<(HeaderMap, Json<RoleChanged>), Refusal> {
+) -> Result<(HeaderMap, Json<RoleChanged>), ApiError> {
     let Json(PasswordRequest { old_password, new_password }) = body?;
     let (Source::Account(stamp), Some(name)) =
         (&caller.basis.source, caller.name.strip_prefix(ACCOUNT_PREFIX))
     else {
         return Err(invalid("only a local account has a password: log in with it first"));
     };
-    let party = Party::of(caller.address, &headers);
+    let party = LoginSource::of(caller.address, &headers);
     if let Err(denial) = claim(&context, party, name, old_password).await?.role {
         let refusal = refuse(&caller.name, caller.address, path::PASSWORD, denial);
         // The console would treat a 401 as an expired session.
@@ -135,9 +135,9 @@ async fn change_password(
         return Err(if is_wrong { invalid("old_password: incorrect") } else { refusal });
     }
     let (password, now) = (new_hash(&context, "new_password", new_password).await?, now());
-    if !context.desk.shares.take(Deed::NewPassword, name) {
+    if !context.desk.shares.take(ViewerAction::NewPassword, name) {
         let message = "this password has been changed too often: wait ten minutes";
-        return Err(Refusal::new(Reason::Overloaded, message));
+        return Err(ApiError::new(Reason::Overloaded, message));
     }
     let with_password = |old: Account| match old.stamp() == *stamp {
         true => {
@@ -156,7 +156,7 @@ async fn new_hash(
     context: &AdminContext,
     field: &str,
     password: String,
-) -> Result<PasswordHash, Refusal> {
+) -> Result<PasswordHash, ApiError> {
     if !(PASSWORD_CHARS_MIN..=PASSWORD_CHARS_MAX).contains(&password.chars().count()) {
         let range = format!("{PASSWORD_CHARS_MIN} to {PASSWORD_CHARS_MAX}");
         return Err(invalid(format!("{field}: must be {range} characters")));
@@ -169,8 +169,8 @@ async fn change(
     context: &AdminContext,
     actor: &Actor,
     name: &str,
-    changed: impl Fn(Account) -> Result<Account, Refusal>,
-) -> Result<RoleChanged, Refusal> {
+    changed: impl Fn(Account) -> Result<Account, ApiError>,
+) -> Result<RoleChanged, ApiError> {
     let missing =
         || invalid(format!("there is no account {:?}: a new one needs a password", cut(name)));
     let plan = |policy: &Policy| {
@@ -178,5 +178,5 @@ async fn change(
         let record = Record::of(&new).map_err(|error| invalid(error.to_string()))?;
         Ok(Edit::new(Owner::Console).put(record))
     };
-    console::commit(context, actor, plan).await
+    record_edits::commit(context, actor, plan).await
 }

@@ -5,7 +5,7 @@ use broker_policy::Policy;
 use serde::{Deserialize, Serialize};
 
 use super::account::{ACCOUNT_PREFIX, Account};
-use crate::caller::{Caller, Claim, Denial, TOKEN_PREFIX, bound};
+use crate::caller::{AuthResult, Caller, Denial, TOKEN_PREFIX, bound};
 use crate::token::Token;
 
 /// Maximum session lifetime.
@@ -60,13 +60,13 @@ impl Grant {
     }
 
     /// Revalidates the grant at `now`. `provider` is the stamp of the current `[console.oidc]`.
-    pub(super) fn claim(self, policy: &Policy, provider: Option<&str>, now: i64) -> Claim {
+    pub(super) fn claim(self, policy: &Policy, provider: Option<&str>, now: i64) -> AuthResult {
         let role = match self.role_of_source(policy, provider) {
             _ if now >= self.basis.ends_at => Err(Denial::SessionEnded),
             None => Err(Denial::SessionEnded),
             Some(role) => bound(&self.name, role.min(self.role), policy),
         };
-        Claim { name: self.name, role, basis: self.basis }
+        AuthResult { name: self.name, role, basis: self.basis }
     }
 
     fn role_of_source(&self, policy: &Policy, provider: Option<&str>) -> Option<AdminRole> {
@@ -92,7 +92,7 @@ mod tests {
     use broker_policy::Record;
 
     use super::*;
-    use crate::binding::Binding;
+    use crate::role_binding::Binding;
 
     fn grant(name: &str, source: Source, ends_at: i64) -> Grant {
         Grant { name: name.into(), role: Operator, basis: Basis::new(source, ends_at) }

@@ -41,7 +41,7 @@ impl Key {
 
 /// The reason a cookie fails verification.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unopened {
+pub(super) enum CookieError {
     /// Another broker may have its key.
     UnknownKey,
     Invalid,
@@ -92,14 +92,14 @@ impl Keyring {
     }
 
     /// Verifies a signed text and returns its content.
-    pub(super) fn open(&self, text: &str, now: i64) -> Result<Vec<u8>, Unopened> {
-        let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| Unopened::Invalid);
-        let (signed, signature) = text.rsplit_once('.').ok_or(Unopened::Invalid)?;
-        let (id, content) = signed.split_once('.').ok_or(Unopened::Invalid)?;
-        let key = self.keys.get(id).ok_or(Unopened::UnknownKey)?;
+    pub(super) fn open(&self, text: &str, now: i64) -> Result<Vec<u8>, CookieError> {
+        let decode = |part| URL_SAFE_NO_PAD.decode(part).map_err(|_| CookieError::Invalid);
+        let (signed, signature) = text.rsplit_once('.').ok_or(CookieError::Invalid)?;
+        let (id, content) = signed.split_once('.').ok_or(CookieError::Invalid)?;
+        let key = self.keys.get(id).ok_or(CookieError::UnknownKey)?;
         match hmac::verify(&key.hmac(), signed.as_bytes(), &decode(signature)?) {
             Ok(()) if now < key.ends_at => decode(content),
-            _ => Err(Unopened::Invalid),
+            _ => Err(CookieError::Invalid),
         }
     }
 }
@@ -113,12 +113,12 @@ mod tests {
         let (mut one, mut other) = (Keyring::default(), Keyring::default());
         one.add("secret".into(), 0);
         let text = one.sign(b"viewer", SESSION_SECONDS).unwrap();
-        assert_eq!(other.open(&text, 0), Err(Unopened::UnknownKey));
+        assert_eq!(other.open(&text, 0), Err(CookieError::UnknownKey));
         other.merge(one, 0);
         assert_eq!(other.open(&text, 0).unwrap(), b"viewer");
         let [viewer, operator] = ["viewer", "operator"].map(|role| URL_SAFE_NO_PAD.encode(role));
-        assert_eq!(other.open(&text.replace(&viewer, &operator), 0), Err(Unopened::Invalid));
-        assert_eq!(other.open(&text, 2 * SESSION_SECONDS), Err(Unopened::Invalid));
+        assert_eq!(other.open(&text.replace(&viewer, &operator), 0), Err(CookieError::Invalid));
+        assert_eq!(other.open(&text, 2 * SESSION_SECONDS), Err(CookieError::Invalid));
         assert_eq!(other.sign(b"viewer", 2 * SESSION_SECONDS + 1), None);
     }
 

@@ -15,9 +15,9 @@ use tokio::sync::Semaphore;
 
 use super::{Grant, fingerprint, now, random, session};
 use crate::AdminContext;
-use crate::caller::{Caller, Claim, Denial};
-use crate::peers::{Question, everywhere};
-use crate::refusal::Refusal;
+use crate::api_error::ApiError;
+use crate::caller::{AuthResult, Caller, Denial};
+use crate::peer_query::{PeerQuery, everywhere};
 use crate::route::{Answer, Call, Route, post};
 
 const LINK_SECONDS: i64 = 15 * 60;
@@ -80,17 +80,17 @@ impl Redeem {
     }
 }
 
-impl Question for Redeem {
+impl PeerQuery for Redeem {
     const NAME: &'static str = "login/redeem";
     type Part = Option<Grant>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         Ok(self.here(context))
     }
 }
 
 /// Redeems a link issued by any broker.
-pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<Claim, Refusal> {
+pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<AuthResult, ApiError> {
     let question = Redeem(fingerprint(secret));
     let mut grant = question.here(context);
     if grant.is_none() {
@@ -98,7 +98,7 @@ pub(super) async fn redeem(context: &AdminContext, secret: &str) -> Result<Claim
         let parts = everywhere(context, &Actor::new(Via::Broker, ""), question).await?;
         grant = parts.given.into_values().flatten().next();
     }
-    Ok(grant.map_or(Claim::nameless(Denial::WrongLink), |it| session::claim_of(context, it)))
+    Ok(grant.map_or(AuthResult::nameless(Denial::WrongLink), |it| session::claim_of(context, it)))
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -115,7 +115,7 @@ async fn create(Call(context, caller, body): Call<LinkRequest, Caller>) -> Answe
     let link = Link { fingerprint: fingerprint(&secret), grant, expires_at };
     if !lock(&desk.links.unused).add(link, now) {
         let message = format!("{LINKS_MAX} links are unused: wait until some have expired");
-        return Err(Refusal::new(Reason::Overloaded, message));
+        return Err(ApiError::new(Reason::Overloaded, message));
     }
     desk.shares.audit(&caller, format!("made a login link for the role {role}"));
     let link = LoginLink { secret, url: None, expires_at };

@@ -3,15 +3,15 @@
 //! Each method produces a [`Grant`], stored in a signed cookie. Logins need no quorum.
 
 mod account;
+mod audit_quota;
 mod browser;
-mod failures;
 mod grant;
-mod hashes;
 mod keyring;
 mod link;
 mod oidc;
+mod password_hashing;
+mod rate_limit;
 mod session;
-mod trail;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -25,16 +25,16 @@ use broker_config::Console;
 use ring::digest::{SHA256, digest};
 use ring::rand::SystemRandom;
 
-use super::caller::{Caller, Claim, Denial};
-use super::console::invalid;
-use super::guard::Peer;
-use super::peers::Served;
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::auth_guard::Peer;
+use super::caller::{AuthResult, Caller, Denial};
+use super::peer_query::QueryHandler;
+use super::record_edits::invalid;
 use super::route::{Body, Route, get, post};
 use super::{AdminContext, AdminParts};
 use broker_services::audit::{Attempt, Refused, refused};
-use failures::{Failures, Party};
 use grant::Grant;
+use rate_limit::{Failures, LoginSource};
 
 pub(super) use browser::is_foreign;
 pub(super) use grant::{Basis, Source};
@@ -44,7 +44,7 @@ pub(super) use session::{catch_up, claim_of_cookie};
 const BODY_BYTES_MAX: usize = 16 * 1024;
 
 /// A broker's console login state.
-pub(super) struct Desk {
+pub(super) struct LoginState {
     console: Console,
     is_alone: bool,
     /// The cookie name. It differs per cluster, because cookies are not scoped by port.
@@ -54,12 +54,12 @@ pub(super) struct Desk {
     sessions: session::Sessions,
     links: link::Links,
     failures: Failures,
-    hashes: hashes::Hashes,
-    shares: trail::Shares,
+    hashes: password_hashing::Hashes,
+    shares: audit_quota::AuditQuotas,
     provider: Option<oidc::Provider>,
 }
 
-impl Desk {
+impl LoginState {
     pub(super) fn of(parts: &AdminParts) -> Self {
         let (console, is_alone) = (parts.config.console.clone(), parts.config.cluster.is_none());
         let owner = match is_alone {
@@ -75,8 +75,8 @@ impl Desk {
             sessions: session::Sessions::default(),
             links: link::Links::default(),
             failures: Failures::default(),
-            hashes: hashes::Hashes::default(),
-            shares: trail::Shares::default(),
+            hashes: password_hashing::Hashes::default(),
+            shares: audit_quota::AuditQuotas::default(),
         }
     }
 }
@@ -98,8 +98,8 @@ pub(super) fn routes() -> Vec<Route> {
     [own, link::routes(), account::routes(), oidc::routes()].into_iter().flatten().collect()
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<keyring::Keyring>(), Served::of::<link::Redeem>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<keyring::Keyring>(), QueryHandler::of::<link::Redeem>()]
 }
 
 async fn methods(context: AdminContext) -> Json<LoginMethods> {
@@ -112,28 +112,29 @@ async fn log_in(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     body: Body<LoginRequest>,
-) -> Result<(HeaderMap, Json<WhoAmI>), Refusal> {
+) -> Result<(HeaderMap, Json<WhoAmI>), ApiError> {
     let deny = |name: &str, denial| refuse(name, peer.address, path::LOGIN, denial);
     browser::check_login(&headers).map_err(|denial| deny("", denial))?;
     let Json(LoginRequest { link, token, username, password }) = body?;
-    let party = Party::of(peer.address, &headers);
+    let party = LoginSource::of(peer.address, &headers);
     // Links and tokens are unguessable, so valid ones bypass the failure limit.
-    let counted = |mut claim: Claim| {
+    let counted = |mut claim: AuthResult| {
         claim.role =
             claim.role.map_err(|why| context.desk.failures.count(party, None).err().unwrap_or(why));
         claim
     };
     let (way, claim) = match (link, token, username, password) {
         (Some(link), None, None, None) => ("a link", counted(link::redeem(&context, &link).await?)),
-        (None, Some(token), None, None) => {
-            ("a token", counted(Claim::of_token(token.trim(), &context.records.current(), now())))
-        }
+        (None, Some(token), None, None) => (
+            "a token",
+            counted(AuthResult::of_token(token.trim(), &context.records.current(), now())),
+        ),
         (None, None, Some(name), Some(password)) => {
             ("a password", account::claim(&context, party, &name, password).await?)
         }
         _ => return Err(invalid("specify either link, token, or username and password")),
     };
-    let Claim { name, role, basis } = claim;
+    let AuthResult { name, role, basis } = claim;
     let role = role.map_err(|denial| deny(&name, denial))?;
     let caller = Caller { name, role, address: peer.address, basis };
     let cookie = session::begin(&context, &caller, &browser::Page::of(&headers)).await?;
@@ -145,7 +146,7 @@ async fn log_out(
     context: AdminContext,
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
-) -> Result<(HeaderMap, Json<LoggedOut>), Refusal> {
+) -> Result<(HeaderMap, Json<LoggedOut>), ApiError> {
     let deny = |denial| refuse("", peer.address, path::LOGOUT, denial);
     browser::check_login(&headers).map_err(deny)?;
     let ended = session::end(&context, &headers, peer.address).await;
@@ -158,10 +159,10 @@ fn audit_failure(name: &str, address: Option<IpAddr>, target: &str, reason: &str
     refused(Refused { attempt, name, client_id: None, address, target, reason });
 }
 
-fn refuse(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> Refusal {
+fn refuse(name: &str, address: Option<IpAddr>, path: &str, denial: Denial) -> ApiError {
     let message = denial.to_string();
     audit_failure(name, address, &format!("POST {path}"), &message);
-    Refusal::new(denial.reason(), message)
+    ApiError::new(denial.reason(), message)
 }
 
 /// Unix seconds.
@@ -170,9 +171,9 @@ fn now() -> i64 {
 }
 
 /// 256 random bits, as text for URLs and cookies.
-fn random() -> Result<String, Refusal> {
+fn random() -> Result<String, ApiError> {
     let bytes = ring::rand::generate::<[u8; 32]>(&SystemRandom::new())
-        .map_err(|_| Refusal::new(Reason::Internal, "cannot generate random bytes"))?;
+        .map_err(|_| ApiError::new(Reason::Internal, "cannot generate random bytes"))?;
     Ok(URL_SAFE_NO_PAD.encode(bytes.expose()))
 }
 

@@ -13,16 +13,16 @@ use axum::response::Redirect;
 use broker_admin_api::AdminRole::{self, Administrator, Operator, Viewer};
 use broker_admin_api::{OidcCallback, Reason, is_common_name, path};
 use broker_config::{Console, OidcRoles};
-use broker_sources::{CodeAttempt, CodeFlow, ConsoleUser, oauth_error};
+use broker_identity::{CodeAttempt, CodeFlow, ConsoleUser, oauth_error};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::browser::{self, Page};
-use super::failures::Party;
+use super::rate_limit::LoginSource;
 use super::{Basis, Grant, Source, audit_failure, fingerprint, now, random, session};
 use crate::AdminContext;
-use crate::caller::{Caller, Claim};
-use crate::guard::Peer;
-use crate::refusal::Refusal;
+use crate::api_error::ApiError;
+use crate::auth_guard::Peer;
+use crate::caller::{AuthResult, Caller};
 use crate::route::{Route, get};
 
 /// Name prefix of callers authenticated by the provider.
@@ -108,9 +108,9 @@ fn attempt_of(secret: &str) -> CodeAttempt {
     CodeAttempt { state, nonce, verifier }
 }
 
-fn provider(context: &AdminContext) -> Result<&Provider, Refusal> {
+fn provider(context: &AdminContext) -> Result<&Provider, ApiError> {
     let message = "no OpenID Connect provider is configured: add [console.oidc]";
-    context.desk.provider.as_ref().ok_or_else(|| Refusal::new(Reason::NotFound, message))
+    context.desk.provider.as_ref().ok_or_else(|| ApiError::new(Reason::NotFound, message))
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -120,7 +120,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn start(context: AdminContext) -> Result<(HeaderMap, Redirect), Refusal> {
+async fn start(context: AdminContext) -> Result<(HeaderMap, Redirect), ApiError> {
     let (provider, secret) = (provider(&context)?, random()?);
     Ok(match provider.flow.begin(&attempt_of(&secret), now().unsigned_abs()).await {
         Ok(url) => (provider.remember(&context, &secret, ATTEMPT_SECONDS), Redirect::to(&url)),
@@ -133,7 +133,7 @@ async fn callback(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     query: Result<Query<Callback>, QueryRejection>,
-) -> Result<(HeaderMap, Redirect), Refusal> {
+) -> Result<(HeaderMap, Redirect), ApiError> {
     let (provider, query) = (provider(&context)?, query.map(|it| it.0).unwrap_or_default());
     let caller = match finish(&context, provider, peer.address, &headers, query).await {
         Ok(caller) => caller,
@@ -176,7 +176,7 @@ async fn finish(
         let error = oauth_error(&query.error.unwrap_or_default(), error_description.as_deref());
         return Err(failed(format!("the provider refused: {error}")));
     };
-    let (failures, party) = (&context.desk.failures, Party::of(address, headers));
+    let (failures, party) = (&context.desk.failures, LoginSource::of(address, headers));
     failures.count(party, None).map_err(failed)?;
     let person = provider.flow.finish(&code, &attempt, now().unsigned_abs()).await;
     let person =
@@ -187,7 +187,7 @@ async fn finish(
     }
     let role = provider.role_of(&person).map_err(|why| Failed { name: name.clone(), why })?;
     let basis = Basis::new(Source::Provider(provider.stamp.clone()), i64::MAX);
-    let Claim { name, role, basis } = session::claim_of(context, Grant { name, role, basis });
+    let AuthResult { name, role, basis } = session::claim_of(context, Grant { name, role, basis });
     let role = role.map_err(|denial| Failed { name: name.clone(), ..failed(denial) })?;
     failures.take_back(party, None);
     Ok(Caller { name, role, address, basis })

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::browser::{self, Page};
-use super::keyring::{Keyring, Unopened};
+use super::keyring::{CookieError, Keyring};
 use super::{Grant, now, random};
 use crate::AdminContext;
-use crate::caller::{Caller, Claim, Denial};
-use crate::peers::{Question, everywhere};
-use crate::refusal::Refusal;
+use crate::api_error::ApiError;
+use crate::caller::{AuthResult, Caller, Denial};
+use crate::peer_query::{PeerQuery, everywhere};
 
 /// Minimum interval between key lookups, so forged cookies cannot flood the peers.
 const SEARCH_PAUSE: Duration = Duration::from_millis(250);
@@ -46,11 +46,11 @@ struct Session {
     origin: Option<String>,
 }
 
-impl Question for Keyring {
+impl PeerQuery for Keyring {
     const NAME: &'static str = "login/keyring";
     type Part = Self;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self, ApiError> {
         let mut own = lock(&context.desk.sessions.keyring);
         own.merge(self, now());
         Ok(own.clone())
@@ -93,18 +93,18 @@ pub(super) async fn begin(
     context: &AdminContext,
     caller: &Caller,
     page: &Page,
-) -> Result<HeaderMap, Refusal> {
+) -> Result<HeaderMap, ApiError> {
     let (keyring, now) = (&context.desk.sessions.keyring, now());
     let grant = Grant::of(caller).in_session(random()?, now);
     let ends_at = grant.basis.ends_at;
     let content = serde_json::to_vec(&Session { grant, origin: page.origin.clone() });
-    let content = content.map_err(|error| Refusal::new(Reason::Internal, error.to_string()))?;
+    let content = content.map_err(|error| ApiError::new(Reason::Internal, error.to_string()))?;
     let sign = || lock(keyring).sign(&content, ends_at);
     if sign().is_none() {
         lock(keyring).add(random()?, now);
         exchange(context).await;
     }
-    let value = sign().ok_or_else(|| Refusal::new(Reason::Internal, "no cookie signing key"))?;
+    let value = sign().ok_or_else(|| ApiError::new(Reason::Internal, "no cookie signing key"))?;
     Ok(page.set(&context.desk.cookie, &value, ends_at - now))
 }
 
@@ -112,7 +112,7 @@ pub(super) async fn begin(
 async fn open(context: &AdminContext, cookie: &str) -> Option<Session> {
     let open = || lock(&context.desk.sessions.keyring).open(cookie, now());
     let mut content = open();
-    if content == Err(Unopened::UnknownKey) && !context.desk.is_alone {
+    if content == Err(CookieError::UnknownKey) && !context.desk.is_alone {
         search(context).await;
         content = open();
     }
@@ -120,7 +120,7 @@ async fn open(context: &AdminContext, cookie: &str) -> Option<Session> {
 }
 
 /// Revalidates the grant of a link or session.
-pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> Claim {
+pub(super) fn claim_of(context: &AdminContext, grant: Grant) -> AuthResult {
     let provider = context.desk.provider.as_ref().map(|provider| provider.stamp.as_str());
     let mut claim = grant.claim(&context.records.current(), provider, now());
     if let Some(session) = &claim.basis.session
@@ -144,11 +144,11 @@ pub(crate) async fn claim_of_cookie(
     context: &AdminContext,
     headers: &HeaderMap,
     is_change: bool,
-) -> Option<Claim> {
+) -> Option<AuthResult> {
     let cookie = browser::cookie(headers, &context.desk.cookie)?;
     wait_for_start(context).await;
     let Some(Session { grant, origin }) = open(context, cookie).await else {
-        return Some(Claim::nameless(Denial::SessionEnded));
+        return Some(AuthResult::nameless(Denial::SessionEnded));
     };
     let mut claim = claim_of(context, grant);
     if is_change && let Err(denial) = browser::check_change(headers, origin.as_deref()) {

@@ -8,9 +8,9 @@ use broker_admin_api::{
     MessageContent, Reason,
 };
 use broker_cluster::threads::WorkerHandle;
+use broker_core::admin_scan::{DelayedKey, HeldMessage};
 use broker_core::router::Message;
 use broker_core::state::Operation;
-use broker_core::survey::{DelayedKey, HeldMessage};
 use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_policy::realm::name_of;
@@ -19,11 +19,11 @@ use broker_records::Actor;
 use broker_records::audit::cut;
 use serde::{Deserialize, Serialize};
 
-use super::content::{check_filter, content, is_found, summary};
+use super::convert::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};
-use super::{AdminContext, Refusal, audit, check_removals, commit};
+use super::{AdminContext, ApiError, audit, check_removals, commit};
 use crate::paging::limit;
-use crate::peers::{Question, everywhere};
+use crate::peer_query::{PeerQuery, everywhere};
 use crate::route::{Answer, Call};
 use crate::workers::{command, inspect, scan};
 
@@ -86,11 +86,11 @@ fn start_of(query: &DelayedQuery) -> DelayedKey {
 #[derive(Serialize, Deserialize)]
 pub(super) struct List(DelayedQuery);
 
-impl Question for List {
+impl PeerQuery for List {
     const NAME: &'static str = "delayed-list";
     type Part = Listing<DelayedSummary>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let limit = limit(self.0.limit)?;
         let new = |worker| Search::new(&self.0, limit, Some(context.links.name()), worker);
         let searches =
@@ -124,17 +124,17 @@ fn worker_of<'a>(context: &'a AdminContext, id: &DelayedId) -> Option<&'a Worker
 }
 
 /// Queries the broker that holds an in-memory message; `None` if there is no such broker.
-async fn ask_holder<T, Q: Question<Part = Option<T>>>(
+async fn ask_holder<T, Q: PeerQuery<Part = Option<T>>>(
     context: &AdminContext,
     actor: &Actor,
     broker: &str,
     question: Q,
-) -> Result<Option<T>, Refusal> {
+) -> Result<Option<T>, ApiError> {
     let mut parts = everywhere(context, actor, question).await?;
     if let Some(silent) = parts.silent.iter().find(|silent| silent.broker == broker) {
         let message =
             format!("the message is stored on the broker {broker}, but {}", silent.reason);
-        return Err(Refusal::new(Reason::Unavailable, message));
+        return Err(ApiError::new(Reason::Unavailable, message));
     }
     Ok(parts.given.remove(broker).flatten())
 }
@@ -142,11 +142,11 @@ async fn ask_holder<T, Q: Question<Part = Option<T>>>(
 #[derive(Serialize, Deserialize)]
 pub(super) struct Read(DelayedId);
 
-impl Question for Read {
+impl PeerQuery for Read {
     const NAME: &'static str = "delayed-read";
     type Part = Option<MessageContent>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let (Some(worker), key) = (worker_of(context, &self.0), key_of(&self.0)) else {
             return Ok(None);
         };
@@ -171,7 +171,7 @@ pub(super) async fn read(
 }
 
 /// Reads the message from the replicated state, which is locked while an entry is applied.
-async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Message>>, Refusal> {
+async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Message>>, ApiError> {
     let (store, key) = (context.meta.state(), key_of(id));
     Ok(spawn_blocking(move || store.delayed_message(key)).await?)
 }
@@ -179,11 +179,11 @@ async fn kept(context: &AdminContext, id: &DelayedId) -> Result<Option<Arc<Messa
 #[derive(Serialize, Deserialize)]
 pub(super) struct Delete(DelayedId);
 
-impl Question for Delete {
+impl PeerQuery for Delete {
     const NAME: &'static str = "delayed-delete";
     type Part = Option<EntryDeleted>;
 
-    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<Self::Part, ApiError> {
         let (Some(worker), key) = (worker_of(context, &self.0), key_of(&self.0)) else {
             return Ok(None);
         };

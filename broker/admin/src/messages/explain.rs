@@ -10,22 +10,22 @@ use broker_admin_api::{
 use broker_cluster::threads::Clock;
 use broker_core::engine::Admission;
 use broker_core::feed::Stamp;
-use broker_core::gate::Verdict;
 use broker_core::router::{Author, Message};
 use broker_core::types::Millis;
+use broker_core::validation::MessageAction;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::content::{check_topic, packet, payload, qos};
+use super::convert::{check_topic, packet, payload, qos};
 use super::receivers::Receivers;
-use super::{AdminContext, Refusal, invalid};
-use crate::access::{Login, login, on_listener};
+use super::{AdminContext, ApiError, invalid};
+use crate::authorisation::{Login, login, on_listener};
 use crate::extensions::at_delivery;
 use crate::paging::limit;
-use crate::peers::{Question, everywhere};
+use crate::peer_query::{PeerQuery, everywhere};
 use crate::route::{Answer, Call};
-use crate::rule_trial::in_turn;
+use crate::rule_dry_run::in_turn;
 use crate::workers::{any_worker, command, inspect};
 
 /// Placeholder for an omitted payload. An empty one would delete the retained message.
@@ -38,11 +38,11 @@ const REFUSED_BY_STREAM: &str = "a stream is full, so the publish is rejected; o
 #[derive(Serialize, Deserialize)]
 pub(super) struct ListenerOf(String);
 
-impl Question for ListenerOf {
+impl PeerQuery for ListenerOf {
     const NAME: &'static str = "messages-listener";
     type Part = Option<String>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         for worker in context.workers.iter() {
             let client_id = self.0.clone();
             let name = inspect(worker, move |inspector, _, view| {
@@ -132,7 +132,7 @@ async fn at_gate(
     username: Option<impl AsRef<str> + Send + 'static>,
     message: Message,
     way: &mut MessageWay,
-) -> Result<Option<Message>, Refusal> {
+) -> Result<Option<Message>, ApiError> {
     let (client_id, has_payload) = (request.client_id.clone(), request.payload_base64.is_some());
     let judged = command(any_worker(context)?, move |engine, now, _| {
         let author =
@@ -150,10 +150,12 @@ async fn at_gate(
         // The payload is the caller's own.
         let decision = engine.try_gate(now, author, &publish);
         match decision.map(|it| (it.words(publish.topic).reveal().to_owned(), it.verdict)) {
-            None | Some((_, Verdict::Pass)) => (Some("it passes".to_owned()), Some(message)),
-            Some((words, Verdict::Changed(made))) => (Some(words), Some(made)),
-            Some((words, Verdict::Refuse)) => (Some(words), None),
-            Some((words, Verdict::Disconnect)) => (Some(words + "; the connection closes"), None),
+            None | Some((_, MessageAction::Pass)) => (Some("it passes".to_owned()), Some(message)),
+            Some((words, MessageAction::Changed(made))) => (Some(words), Some(made)),
+            Some((words, MessageAction::Refuse)) => (Some(words), None),
+            Some((words, MessageAction::Disconnect)) => {
+                (Some(words + "; the connection closes"), None)
+            }
         }
     });
     let (words, message) = judged.await?;
@@ -189,7 +191,7 @@ pub(crate) async fn listener(
     actor: &Actor,
     name: Option<&String>,
     client_id: &str,
-) -> Result<(u8, Option<String>), Refusal> {
+) -> Result<(u8, Option<String>), ApiError> {
     let names = inspect(any_worker(context)?, |_, _, names| {
         (0..=u8::MAX).map_while(|number| names.listener_name(number)).collect::<Vec<_>>()
     });

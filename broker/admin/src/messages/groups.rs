@@ -4,18 +4,18 @@ use std::cmp::Reverse;
 
 use axum::Json;
 use broker_admin_api::{Gathered, Listing, SharedGroup, SharedGroupMember, SharedGroupQuery};
-use broker_core::survey::{HeldSubscription, SubscriptionVisitor};
+use broker_core::admin_scan::{HeldSubscription, SubscriptionVisitor};
 use broker_core::topic::{TopicFilter, is_shared};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::content::is_found;
+use super::convert::is_found;
 use super::page::{Page, Row};
 use super::subscriptions::{Brokers, text_bytes};
-use super::{AdminContext, Refusal};
+use super::{AdminContext, ApiError};
 use crate::paging::limit;
-use crate::peers::{Question, everywhere};
+use crate::peer_query::{PeerQuery, everywhere};
 use crate::route::{Answer, Call};
 use crate::workers::scan;
 
@@ -99,11 +99,11 @@ impl SubscriptionVisitor for Search {
 #[derive(Serialize, Deserialize)]
 pub(super) struct List(SharedGroupQuery);
 
-impl Question for List {
+impl PeerQuery for List {
     const NAME: &'static str = "groups-list";
     type Part = Listing<SharedGroup>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let limit = limit(self.0.limit)?;
         let new = |_| Search::new(context, &self.0, limit);
         let searches = scan(&context.workers, 0, new, |inspector, _, search, from| {

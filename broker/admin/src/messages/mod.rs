@@ -2,7 +2,7 @@
 //!
 //! The called broker reads the replicated state. Every broker scans its workers in batches.
 
-pub(super) mod content;
+pub(super) mod convert;
 mod delayed;
 mod explain;
 mod groups;
@@ -18,14 +18,14 @@ use broker_cluster::threads::Clock;
 use broker_core::cluster_state::Feature;
 use broker_core::state::{Operation, OperationOutcome};
 use broker_records::Actor;
-use broker_records::audit::Note;
+use broker_records::audit::AuditNote;
 
 pub(super) use explain::listener;
 
 use super::AdminContext;
-use super::console::invalid;
-use super::peers::Served;
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::peer_query::QueryHandler;
+use super::record_edits::invalid;
 use super::route::{Route, post};
 
 pub(super) fn routes() -> Vec<Route> {
@@ -45,34 +45,34 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
+pub(super) fn questions() -> Vec<QueryHandler> {
     vec![
-        Served::of::<delayed::List>(),
-        Served::of::<delayed::Read>(),
-        Served::of::<delayed::Delete>(),
-        Served::of::<subscriptions::List>(),
-        Served::of::<subscriptions::Delete>(),
-        Served::of::<groups::List>(),
-        Served::of::<explain::ListenerOf>(),
-        Served::of::<receivers::Receivers>(),
+        QueryHandler::of::<delayed::List>(),
+        QueryHandler::of::<delayed::Read>(),
+        QueryHandler::of::<delayed::Delete>(),
+        QueryHandler::of::<subscriptions::List>(),
+        QueryHandler::of::<subscriptions::Delete>(),
+        QueryHandler::of::<groups::List>(),
+        QueryHandler::of::<explain::ListenerOf>(),
+        QueryHandler::of::<receivers::Receivers>(),
     ]
 }
 
 /// Checks that the feature level supports individual deletions from the replicated state.
-fn check_removals(context: &AdminContext) -> Result<(), Refusal> {
+fn check_removals(context: &AdminContext) -> Result<(), ApiError> {
     if context.meta.state().has_feature(Feature::SingleRemovals) {
         return Ok(());
     }
     let level = Feature::SingleRemovals.level();
     let message = format!("this deletion needs feature level {level}: upgrade all brokers");
-    Err(Refusal::new(Reason::FeatureLevelTooLow, message))
+    Err(ApiError::new(Reason::FeatureLevelTooLow, message))
 }
 
 /// Commits an operation, and waits until the brokers have applied it. False if it found nothing.
 pub(super) async fn commit(
     context: &AdminContext,
     operation: &Operation<'_>,
-) -> Result<bool, Refusal> {
+) -> Result<bool, ApiError> {
     let mut encoded = Vec::new();
     let _ = operation.encode(&mut encoded);
     let proposed = context.meta.propose_sessions(Clock::start().now(), encoded.into()).await?;
@@ -82,5 +82,5 @@ pub(super) async fn commit(
 
 /// Changes are audited before the commit, which may succeed even if the response is lost.
 pub(super) fn audit(actor: &Actor, detail: String) {
-    broker_services::audit::acted(Note::action(actor.clone(), detail));
+    broker_services::audit::acted(AuditNote::action(actor.clone(), detail));
 }

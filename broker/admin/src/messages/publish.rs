@@ -4,13 +4,13 @@ use axum::Json;
 use broker_admin_api::{PublishAnswer, PublishRequest, Reason};
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::{Publish, PublishProperties};
-use broker_core::engine::Obstacle;
-use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
+use broker_core::engine::AdmissionError;
+use broker_core::feed::{FeedError, Publication, PublishOutcome, Stamp};
 use broker_core::router::Message;
 use broker_records::audit::cut;
 
-use super::content::{check_topic, packet, payload, qos};
-use super::{AdminContext, Refusal, audit, invalid};
+use super::convert::{check_topic, packet, payload, qos};
+use super::{AdminContext, ApiError, audit, invalid};
 use crate::route::{Answer, Call};
 use crate::workers::{any_worker, command};
 
@@ -30,24 +30,24 @@ pub(super) async fn publish(
     let stamp = Stamp::of(context.meta.now(), PUBLISHER, None);
     let publication = Publication { feed: None, stamp, message };
     match &context.kinds.integrations.publish(publication).await.map_err(refusal)?[..] {
-        [Accepted::Yes] => Ok(Json(PublishAnswer { warning: None })),
-        [Accepted::Marked(reason)] => {
+        [PublishOutcome::Yes] => Ok(Json(PublishAnswer { warning: None })),
+        [PublishOutcome::Marked(reason)] => {
             let warning = format!("the message is diverted or flagged by the {}", reason.reveal());
             Ok(Json(PublishAnswer { warning: Some(warning) }))
         }
-        [Accepted::Refused(reason)] => {
+        [PublishOutcome::Refused(reason)] => {
             Err(invalid(format!("the message is refused by the {}", reason.reveal())))
         }
-        [Accepted::Full] => {
+        [PublishOutcome::Full] => {
             let warning = "the retained message limit is reached, or the queues of all matching \
                 durable sessions are full";
             Ok(Json(PublishAnswer { warning: Some(warning.to_owned()) }))
         }
-        _ => Err(Refusal::new(Reason::PayloadTooLarge, "the message is too large: send less")),
+        _ => Err(ApiError::new(Reason::PayloadTooLarge, "the message is too large: send less")),
     }
 }
 
-async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Message, Refusal> {
+async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Message, ApiError> {
     let (qos, payload) = (qos(request.qos)?, payload(&request.payload_base64)?);
     check_topic("response topic", request.response_topic.as_deref())?;
     let texts = request.user_properties.iter().flat_map(|pair| [&pair.name, &pair.value]);
@@ -68,23 +68,23 @@ async fn admit(context: &AdminContext, request: PublishRequest) -> Result<Messag
         engine.admit_for_administrator(now, &Publish { properties, ..publish })
     });
     admitted.await?.map_err(|obstacle| match obstacle {
-        Obstacle::PacketTooLarge { .. } | Obstacle::PayloadTooLarge => {
-            Refusal::new(Reason::PayloadTooLarge, obstacle.to_string())
+        AdmissionError::PacketTooLarge { .. } | AdmissionError::PayloadTooLarge => {
+            ApiError::new(Reason::PayloadTooLarge, obstacle.to_string())
         }
         _ => invalid(obstacle.to_string()),
     })
 }
 
-fn refusal(error: FeedError) -> Refusal {
+fn refusal(error: FeedError) -> ApiError {
     match error {
-        FeedError::TooOld => Refusal::new(
+        FeedError::TooOld => ApiError::new(
             Reason::FeatureLevelTooLow,
             "publishing needs feature level 5: upgrade all brokers",
         ),
-        FeedError::Unavailable => Refusal::new(
+        FeedError::Unavailable => ApiError::new(
             Reason::Unavailable,
             format!("{error}; the message may still be published"),
         ),
-        _ => Refusal::new(Reason::Unavailable, error.to_string()),
+        _ => ApiError::new(Reason::Unavailable, error.to_string()),
     }
 }

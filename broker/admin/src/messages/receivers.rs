@@ -5,20 +5,20 @@ use std::sync::Arc;
 
 use broker_admin_api::{Gathered, Listing, WayCounts, WayOutcome, WayReceiver};
 use broker_cluster::threads::Clock;
+use broker_core::message_route::{Probe, RouteReceiver};
 use broker_core::router::Message;
 use broker_core::types::Millis;
-use broker_core::way::{Probe, Reception};
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::content::{is_found, packet, qos};
+use super::convert::{is_found, packet, qos};
 use super::groups::share_name;
 use super::page::{Page, Row};
 use super::subscriptions::Brokers;
-use super::{AdminContext, Refusal, invalid};
+use super::{AdminContext, ApiError, invalid};
 use crate::paging::LIMIT_MAX;
-use crate::peers::{Question, everywhere};
+use crate::peer_query::{PeerQuery, everywhere};
 use crate::workers::scan;
 
 /// An admitted message. Its payload stays on the broker that was called.
@@ -102,7 +102,7 @@ struct Search {
 }
 
 impl Search {
-    fn visit(&mut self, Reception { holder, filter, qos, fate }: Reception<'_>) {
+    fn visit(&mut self, RouteReceiver { holder, filter, qos, fate }: RouteReceiver<'_>) {
         let (group, outcome) = (share_name(filter), fate.outcome());
         let page = match group {
             Some(_) => &mut self.groups,
@@ -142,7 +142,7 @@ impl Receivers {
         self,
         context: &AdminContext,
         actor: &Actor,
-    ) -> Result<Gathered<(Listing<WayReceiver>, WayCounts)>, Refusal> {
+    ) -> Result<Gathered<(Listing<WayReceiver>, WayCounts)>, ApiError> {
         let (probe, mut search) = (self.probe(context)?, self.new_search(context));
         let (store, policy) = (context.meta.state(), context.meta.policy().borrow().policy.clone());
         let absent = spawn_blocking(move || {
@@ -173,7 +173,7 @@ impl Receivers {
         (Listing { items, more: groups.more || sessions.more }, counts)
     }
 
-    fn probe(&self, context: &AdminContext) -> Result<Probe, Refusal> {
+    fn probe(&self, context: &AdminContext) -> Result<Probe, ApiError> {
         let payload = vec![0; self.payload_bytes];
         let publish = packet(&self.topic, qos(self.qos)?, false, &payload);
         Ok(Probe {
@@ -209,11 +209,11 @@ impl Receivers {
     }
 }
 
-impl Question for Receivers {
+impl PeerQuery for Receivers {
     const NAME: &'static str = "messages-receivers";
     type Part = Found;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Found, ApiError> {
         let probe = Arc::new(self.probe(context)?);
         let new = |_| (Arc::clone(&probe), self.new_search(context));
         let searches = scan(&context.workers, 0, new, |inspector, now, (probe, search), from| {

@@ -12,7 +12,7 @@ use broker_process::blocking::spawn_blocking;
 use broker_records::audit::cut;
 
 use super::audit;
-use super::content::{check_filter, content, is_found, summary};
+use super::convert::{check_filter, content, is_found, summary};
 use super::page::{Page, Row};
 use crate::paging::limit;
 use crate::route::{Answer, Call};

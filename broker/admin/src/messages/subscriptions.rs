@@ -8,8 +8,8 @@ use broker_admin_api::{
     EntryDeleted, Gathered, Listing, Reason, SubscriberSummary, SubscriptionDetail,
     SubscriptionKey, SubscriptionQuery, SubscriptionSummary,
 };
+use broker_core::admin_scan::{HeldSubscription, SessionInfo, SubscriptionVisitor, covers_topic};
 use broker_core::state::Operation;
-use broker_core::survey::{HeldSubscription, Holder, SubscriptionVisitor, covers_topic};
 use broker_core::types::NodeId;
 use broker_policy::realm::name_of;
 use broker_process::blocking::spawn_blocking;
@@ -17,11 +17,11 @@ use broker_records::Actor;
 use broker_records::audit::cut;
 use serde::{Deserialize, Serialize};
 
-use super::content::{check_topic, is_found};
+use super::convert::{check_topic, is_found};
 use super::page::{Page, Row};
-use super::{AdminContext, Refusal, audit, check_removals, commit};
+use super::{AdminContext, ApiError, audit, check_removals, commit};
 use crate::paging::limit;
-use crate::peers::{Question, everywhere};
+use crate::peer_query::{PeerQuery, everywhere};
 use crate::route::{Answer, Call};
 use crate::workers::{command, scan};
 
@@ -43,14 +43,14 @@ impl Brokers {
     }
 
     /// The broker that has a session's connection, or the session in its memory.
-    pub(super) fn holding(&self, holder: Holder<'_>) -> Option<String> {
+    pub(super) fn holding(&self, holder: SessionInfo<'_>) -> Option<String> {
         match holder.node {
             Some(node) => self.members.get(&node).cloned(),
             None => (holder.is_connected || !holder.is_durable).then(|| self.own.clone()),
         }
     }
 
-    pub(super) fn subscriber(&self, holder: Holder<'_>) -> SubscriberSummary {
+    pub(super) fn subscriber(&self, holder: SessionInfo<'_>) -> SubscriberSummary {
         SubscriberSummary {
             client_id: holder.client_id.to_owned(),
             username: name_of(holder.username).map(str::to_owned),
@@ -116,11 +116,11 @@ impl SubscriptionVisitor for Search {
 #[derive(Serialize, Deserialize)]
 pub(super) struct List(SubscriptionQuery);
 
-impl Question for List {
+impl PeerQuery for List {
     const NAME: &'static str = "subscriptions-list";
     type Part = Listing<SubscriptionSummary>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let limit = limit(self.0.limit)?;
         let new = |_| Search::new(context, &self.0, limit);
         let searches = scan(&context.workers, 0, new, |inspector, _, search, from| {
@@ -149,11 +149,11 @@ pub(super) async fn list(
 #[derive(Serialize, Deserialize)]
 pub(super) struct Delete(SubscriptionKey);
 
-impl Question for Delete {
+impl PeerQuery for Delete {
     const NAME: &'static str = "subscriptions-delete";
     type Part = bool;
 
-    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, Refusal> {
+    async fn answer(self, context: &AdminContext, actor: &Actor) -> Result<bool, ApiError> {
         for worker in context.workers.iter() {
             let SubscriptionKey { client_id, filter } = self.0.clone();
             let deleted = command(worker, move |engine, now, _| {
@@ -176,7 +176,7 @@ pub(super) async fn delete(
     let (client_id, filter, store) = (&*key.client_id, &*key.filter, context.meta.state());
     let parts = everywhere(&context, &actor, Delete(key.clone())).await?;
     let deleted = parts.given.values().any(|deleted| *deleted);
-    let unavailable = |why: String| Err(Refusal::new(Reason::Unavailable, why));
+    let unavailable = |why: String| Err(ApiError::new(Reason::Unavailable, why));
     for _ in 0..LOOKS_MAX {
         match (store.is_subscriber_connected(client_id, filter), parts.silent.first()) {
             (Some(true), _) if deleted => tokio::time::sleep(LOOK_PAUSE).await,
@@ -206,7 +206,7 @@ pub(super) async fn delete(
     }
     let message = "the cluster still has the subscription: it has no quorum, or the client has \
                    subscribed again";
-    Err(Refusal::new(Reason::Timeout, message))
+    Err(ApiError::new(Reason::Timeout, message))
 }
 
 fn audit_deletion(actor: &Actor, SubscriptionKey { client_id, filter }: &SubscriptionKey) {

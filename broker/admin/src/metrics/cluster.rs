@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 use broker_cluster::RefusalKind;
-use broker_cluster::meta::MetaRole;
+use broker_cluster::raft::RaftRole;
 
 impl Metrics {
     pub(super) fn cluster(&self, page: &mut Page) -> Written {
@@ -23,16 +23,16 @@ impl Metrics {
 
     fn raft(&self, page: &mut Page) -> Written {
         let meta = self.parts.meta.status();
-        let is = |role: MetaRole| u64::from(meta.role == role);
+        let is = |role: RaftRole| u64::from(meta.role == role);
         page.family(
             Kind::Gauge,
             "raft_role",
             "1 for this node's current Raft role.",
             "role",
             &[
-                ("leader", is(MetaRole::Leader)),
-                ("follower", is(MetaRole::Follower)),
-                ("learner", is(MetaRole::Learner)),
+                ("leader", is(RaftRole::Leader)),
+                ("follower", is(RaftRole::Follower)),
+                ("learner", is(RaftRole::Learner)),
             ],
         )?;
         let voters = meta.members.iter().filter(|member| member.is_voter).count() as u64;

@@ -1,6 +1,6 @@
 //! Certificate enrolment metrics, omitted when enrolment is disabled.
 
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 use broker_services::enrolment::{Report, report};
 
 pub(super) fn write(page: &mut Page) -> Written {

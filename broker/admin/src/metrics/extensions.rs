@@ -3,8 +3,8 @@
 use broker_admin_api::{ExtensionTally, IntegrationState};
 
 use super::Metrics;
-use super::page::Kind::{Counter, Gauge};
-use super::page::{Page, Written};
+use super::exposition::Kind::{Counter, Gauge};
+use super::exposition::{Page, Written};
 
 const LABEL: [&str; 1] = ["extension"];
 

@@ -3,7 +3,7 @@
 use broker_process::sync::lock;
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 
 impl Metrics {
     pub(super) fn http(&self, page: &mut Page) -> Written {

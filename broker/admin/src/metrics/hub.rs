@@ -1,7 +1,7 @@
 //! Hub metrics: client ID claims, subscription interest and forwarding between brokers.
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 use broker_cluster::hub::HubReading;
 
 impl Metrics {

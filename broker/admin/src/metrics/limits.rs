@@ -3,7 +3,7 @@
 use broker_core::engine::Limits;
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 use broker_cluster::threads::{AdmissionReading, WorkerReading};
 
 impl Metrics {

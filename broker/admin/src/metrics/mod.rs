@@ -6,13 +6,13 @@
 
 mod cluster;
 mod enrolment;
+mod exposition;
 mod extensions;
-mod forwarded;
 mod http;
 mod hub;
+mod identity_providers;
+mod integrations;
 mod limits;
-mod login_sources;
-mod page;
 mod queues;
 mod revocation_checks;
 mod schemas;
@@ -22,8 +22,8 @@ mod workers;
 
 use std::sync::Mutex;
 
-use crate::parts::AdminParts;
-use page::{Kind, Page, Written};
+use crate::components::AdminParts;
+use exposition::{Kind, Page, Written};
 
 pub(crate) use workers::DROPS;
 

@@ -6,7 +6,7 @@ use broker_core::state::{OldestQueued, QueueAges};
 use broker_process::sync::lock;
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 
 /// Minimum sampling interval. A sample reads every session, so frequent scrapes share one.
 const SAMPLE_EVERY: Duration = Duration::from_secs(5);

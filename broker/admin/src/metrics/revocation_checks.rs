@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker_admin_api::RevocationCheck;
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 
 impl Metrics {
     pub(super) fn revocation_checks(&self, page: &mut Page) -> Written {

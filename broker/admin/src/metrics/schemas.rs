@@ -3,8 +3,8 @@
 use broker_admin_api::IntegrationStatus;
 
 use super::Metrics;
-use super::page::Kind::{Counter, Gauge};
-use super::page::{Page, Written};
+use super::exposition::Kind::{Counter, Gauge};
+use super::exposition::{Page, Written};
 
 impl Metrics {
     pub(super) fn schemas(&self, page: &mut Page) -> Written {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 
 impl Metrics {
     pub(super) fn storage(&self, page: &mut Page) -> Written {

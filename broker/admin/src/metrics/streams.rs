@@ -3,9 +3,9 @@
 use broker_admin_api::{StreamGroupStatus, StreamStatus};
 
 use super::Metrics;
-use super::forwarded::seconds_since;
-use super::page::Kind::{Counter, Gauge};
-use super::page::{Page, Written};
+use super::exposition::Kind::{Counter, Gauge};
+use super::exposition::{Page, Written};
+use super::integrations::seconds_since;
 
 type Named<'a> = (&'a str, &'a StreamStatus);
 

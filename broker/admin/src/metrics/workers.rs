@@ -1,7 +1,7 @@
 //! Worker and listener metrics: traffic, connections and authentication.
 
 use super::Metrics;
-use super::page::{Kind, Page, Written};
+use super::exposition::{Kind, Page, Written};
 use broker_cluster::threads::WorkerReading;
 
 type Count = fn(&WorkerReading) -> u64;

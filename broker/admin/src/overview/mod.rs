@@ -10,15 +10,15 @@ use broker_admin_api::{
     Overview, ReceivedDiagnosis, SilentBroker, path,
 };
 use broker_config::Config;
+use broker_integration_spec::BridgeRecord;
 use broker_kinds::table::problems;
-use broker_pipeline::BridgeRecord;
-use broker_problems::Facts;
+use broker_problems::HealthInputs;
 use broker_process::sync::lock;
 use broker_records::Actor;
 use serde::{Deserialize, Serialize};
 
-use super::peers::{Question, Served, everywhere};
-use super::refusal::Refusal;
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, get, post};
 use super::{AdminContext, status};
 use crate::history::{Row, since_1970};
@@ -33,8 +33,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<Reports>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<Reports>()]
 }
 
 /// The operator's latest findings, with the time of their arrival.
@@ -56,11 +56,11 @@ struct Report {
 #[derive(Serialize, Deserialize)]
 struct Reports;
 
-impl Question for Reports {
+impl PeerQuery for Reports {
     const NAME: &'static str = "overview";
     type Part = Report;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Report, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Report, ApiError> {
         let (numbers, has_rates) = context.history.now();
         let diagnosis = lock(&context.diagnosis.0).clone();
         let (mut status, policy) = (status::read(context), context.records.current());
@@ -119,12 +119,12 @@ fn facts<'a>(
     silent: &'a [SilentBroker],
     is_alone: bool,
     now: i64,
-) -> Facts<'a> {
+) -> HealthInputs<'a> {
     let statuses = reports.iter().map(|it| &it.status).collect();
     let has_quorum = reports.iter().any(|it| it.hears_leader);
     let is_losing = reports.iter().any(|it| it.is_losing);
     let diagnosis = reports.iter().flat_map(|it| &it.diagnosis).min_by_key(|it| it.age_seconds);
-    Facts { statuses, silent, has_quorum, is_losing, diagnosis, is_alone, now }
+    HealthInputs { statuses, silent, has_quorum, is_losing, diagnosis, is_alone, now }
 }
 
 fn load(Report { status, numbers, has_rates, .. }: &Report) -> BrokerLoad {

@@ -10,7 +10,7 @@ use broker_config::{Behaviour, SchemaSpec, SchemaVersion};
 use broker_records::{Digest, Opaque};
 use broker_schema::{SchemaRecord, format_name, format_of, outcome_of};
 
-use crate::rights::View;
+use crate::access_control::View;
 use broker_kinds::table::records;
 
 /// The brokers' reports, by schema.

@@ -1,7 +1,7 @@
 //! Routes for cluster-wide schema status and flagged messages.
 
 mod describe;
-mod trial;
+mod dry_run;
 
 use axum::{Extension, Json};
 use broker_admin_api::AdminRole::{Administrator, Operator, Viewer};
@@ -11,18 +11,18 @@ use broker_admin_api::{
 };
 use broker_core::feed::FeedError;
 use broker_process::blocking::spawn_blocking;
-use broker_records::audit::{Note, cut};
+use broker_records::audit::{AuditNote, cut};
 use broker_records::{Actor, RecordKey};
 use broker_schema::SchemaRecord;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::AdminContext;
-use super::peers::{Question, Served, everywhere};
-use super::refusal::Refusal;
-use super::rights::with_view;
+use super::access_control::with_view;
+use super::api_error::ApiError;
+use super::peer_query::{PeerQuery, QueryHandler, everywhere};
 use super::route::{Answer, Call, Route, get, post};
-use super::rule_trial::in_turn;
+use super::rule_dry_run::in_turn;
 use describe::Reports;
 
 /// A dry run sees only the caller's messages. Decoding may use names from other messages.
@@ -31,16 +31,16 @@ pub(super) fn routes() -> Vec<Route> {
         get(Viewer, path::SCHEMAS, list, "Lists schemas and their counters."),
         post(Viewer, path::SCHEMAS_READ, read, "Returns a schema and its recent failures."),
         get(Viewer, path::SCHEMAS_ASYNCAPI, asyncapi, "Exports topic schemas as AsyncAPI 3."),
-        post(Viewer, path::SCHEMAS_TEST, trial::test, "Tests a draft schema on samples."),
-        post(Viewer, path::SCHEMAS_INFER, trial::infer, "Infers a schema from sample messages."),
-        post(Operator, path::SCHEMAS_DECODE, trial::decode, "Decodes a payload to JSON."),
+        post(Viewer, path::SCHEMAS_TEST, dry_run::test, "Tests a draft schema on samples."),
+        post(Viewer, path::SCHEMAS_INFER, dry_run::infer, "Infers a schema from sample messages."),
+        post(Operator, path::SCHEMAS_DECODE, dry_run::decode, "Decodes a payload to JSON."),
         post(Operator, path::FLAGGED_LIST, flagged, "Lists the oldest flagged messages."),
         post(Administrator, path::FLAGGED_DISCARD, discard, "Discards flagged messages."),
     ]
 }
 
-pub(super) fn questions() -> Vec<Served> {
-    vec![Served::of::<Statuses>()]
+pub(super) fn questions() -> Vec<QueryHandler> {
+    vec![QueryHandler::of::<Statuses>()]
 }
 
 #[derive(Serialize, Deserialize)]
@@ -48,11 +48,11 @@ struct Statuses {
     only: Option<String>,
 }
 
-impl Question for Statuses {
+impl PeerQuery for Statuses {
     const NAME: &'static str = "schemas";
     type Part = Vec<IntegrationStatus>;
 
-    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, Refusal> {
+    async fn answer(self, context: &AdminContext, _: &Actor) -> Result<Self::Part, ApiError> {
         let kinds = context.kinds.clone();
         Ok(spawn_blocking(move || kinds.status(IntegrationKind::Schema, self.only.as_deref()))
             .await?)
@@ -92,7 +92,7 @@ async fn flagged(Call(context, actor, request): Call<FlaggedRequest>) -> Answer<
     known(&context, &request.name)?;
     let list = context.kinds.integrations.flagged(&request).await.map_err(unavailable)?;
     let detail = format!("read the flagged messages of the schema {}", request.name);
-    broker_services::audit::acted(Note::action(actor, detail));
+    broker_services::audit::acted(AuditNote::action(actor, detail));
     Ok(Json(list))
 }
 
@@ -107,21 +107,21 @@ async fn discard(Call(context, actor, request): Call<FlaggedRequest>) -> Answer<
             Err(_) => "an unknown number of".to_owned(),
         };
         let detail = format!("discarded {count} flagged messages of the schema {}", request.name);
-        broker_services::audit::acted(Note::action(actor, detail));
+        broker_services::audit::acted(AuditNote::action(actor, detail));
         result
     });
     Ok(Json(task.await?.map_err(unavailable)?))
 }
 
-fn known(context: &AdminContext, name: &str) -> Result<(), Refusal> {
+fn known(context: &AdminContext, name: &str) -> Result<(), ApiError> {
     let key = RecordKey::of::<SchemaRecord>(name);
     context.records.current().records().get(&key).map(drop).ok_or_else(|| missing(name))
 }
 
-fn missing(name: &str) -> Refusal {
-    Refusal::new(Reason::NotFound, format!("there is no schema {:?}", cut(name)))
+fn missing(name: &str) -> ApiError {
+    ApiError::new(Reason::NotFound, format!("there is no schema {:?}", cut(name)))
 }
 
-fn unavailable(error: FeedError) -> Refusal {
-    Refusal::new(Reason::Unavailable, error.to_string())
+fn unavailable(error: FeedError) -> ApiError {
+    ApiError::new(Reason::Unavailable, error.to_string())
 }

@@ -4,13 +4,13 @@ use axum::Json;
 use broker_admin_api::{
     EntryDeleted, Reason, StreamGroupRequest, StreamGroupStatus, StreamRewindRequest,
 };
-use broker_core::state::{Operation, ReadingOperation};
+use broker_core::state::{ConsumerOperation, Operation};
 use broker_records::audit::cut;
 
 use super::scan::Scan;
 use crate::AdminContext;
+use crate::api_error::ApiError;
 use crate::messages::{audit, commit};
-use crate::refusal::Refusal;
 use crate::route::{Answer, Call};
 
 pub(super) async fn rewind(
@@ -23,10 +23,10 @@ pub(super) async fn rewind(
     let first = scan.aside(move |scan| scan.walk(&ids, None, |_| false)).await?;
     let offset = first.map_or(end, |(_, offset)| offset);
     audit(&actor, format!("rewound the group {} of the stream {name} to {start}", cut(&group)));
-    let rewind = ReadingOperation::Rewind { stream: &name, group: &group, offset };
+    let rewind = ConsumerOperation::Rewind { stream: &name, group: &group, offset };
     let is_done = commit(&context, &Operation::Reading(rewind)).await?;
     let status = find(&context, &name, &group)?;
-    let lost = || Refusal::new(Reason::Unavailable, "the rewind failed: try again");
+    let lost = || ApiError::new(Reason::Unavailable, "the rewind failed: try again");
     is_done.then_some(Json(status)).ok_or_else(lost)
 }
 
@@ -39,17 +39,17 @@ pub(super) async fn delete(
     };
     if status.declared {
         let message = format!("the stream's definition lists {group:?}: remove it there first");
-        return Err(Refusal::new(Reason::OwnedByAnother, message));
+        return Err(ApiError::new(Reason::OwnedByAnother, message));
     }
     audit(&actor, format!("deleted the group {} of the stream {name}", cut(&group)));
-    let deletion = ReadingOperation::DeleteGroup { stream: &name, group: &group };
+    let deletion = ConsumerOperation::DeleteGroup { stream: &name, group: &group };
     Ok(Json(EntryDeleted { deleted: commit(&context, &Operation::Reading(deletion)).await? }))
 }
 
-fn find(context: &AdminContext, name: &str, group: &str) -> Result<StreamGroupStatus, Refusal> {
+fn find(context: &AdminContext, name: &str, group: &str) -> Result<StreamGroupStatus, ApiError> {
     let found =
         context.kinds.integrations.stream_groups(name).into_iter().find(|it| it.name == group);
     found.ok_or_else(|| {
-        Refusal::new(Reason::NotFound, format!("the stream {name} has no group {:?}", cut(group)))
+        ApiError::new(Reason::NotFound, format!("the stream {name} has no group {:?}", cut(group)))
     })
 }

@@ -9,7 +9,7 @@ use broker_core::state::streams::Item;
 
 use super::scan::Scan;
 use crate::caller::Caller;
-use crate::messages::content::{summary, user_properties};
+use crate::messages::convert::{summary, user_properties};
 use crate::paging::limit;
 use crate::route::{Answer, Call};
 

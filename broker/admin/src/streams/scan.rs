@@ -11,15 +11,15 @@ use broker_core::topic::matches;
 use broker_core::types::Millis;
 use broker_process::blocking::spawn_blocking;
 use broker_records::Actor;
-use broker_records::audit::{Note, cut};
+use broker_records::audit::{AuditNote, cut};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::AdminContext;
-use crate::console::invalid;
-use crate::messages::content::check_filter;
-use crate::refusal::Refusal;
+use crate::api_error::ApiError;
+use crate::messages::convert::check_filter;
+use crate::record_edits::invalid;
 
 /// Timeout for loading a chunk from disk or a peer.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ impl Scan {
         context: &AdminContext,
         name: &str,
         filter: Option<String>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, ApiError> {
         check_filter(filter.as_deref())?;
         let (streams, now) = (context.kinds.integrations.streams(), context.meta.now());
         let stats = streams.store().stats(name).ok_or_else(|| unknown(name))?;
@@ -54,7 +54,7 @@ impl Scan {
         &self,
         start: Option<&str>,
         end: Option<&str>,
-    ) -> Result<Range<u64>, Refusal> {
+    ) -> Result<Range<u64>, ApiError> {
         let (now, new) = (self.now.0, self.stats.bounds.last_id + 1);
         let start = start.map_or(Ok(Start::First), |text| text.parse::<Start>()?.reached_at(now));
         let start = start.map_err(|error| invalid(format!("the start is invalid: {error}")))?;
@@ -67,14 +67,14 @@ impl Scan {
     pub(super) fn audit(&self, actor: Actor, what: &str) {
         let (name, filter) = (&self.name, cut(self.filter.as_deref().unwrap_or("#")));
         let detail = format!("read {what} of {filter} in the stream {name}");
-        broker_services::audit::looked(Note::action(actor, detail));
+        broker_services::audit::looked(AuditNote::action(actor, detail));
     }
 
     /// Runs a scan on another thread once a permit is available.
     pub(super) async fn aside<T: Send + 'static>(
         self,
-        search: impl FnOnce(&Self) -> Result<T, Refusal> + Send + 'static,
-    ) -> Result<T, Refusal> {
+        search: impl FnOnce(&Self) -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
         let turn = TURNS.acquire().await;
         let work = move || {
             let _turn = turn;
@@ -90,7 +90,7 @@ impl Scan {
         ids: &Range<u64>,
         deadline: Option<Instant>,
         mut take: impl FnMut(Item<'_>) -> bool,
-    ) -> Result<Option<(u64, u64)>, Refusal> {
+    ) -> Result<Option<(u64, u64)>, ApiError> {
         let (mut offset, mut has_moved) = (self.seek(ids.start), false);
         loop {
             let page = match self.read(offset)? {
@@ -130,13 +130,13 @@ impl Scan {
             && self.filter.as_ref().is_none_or(|filter| matches(filter, item.topic()))
     }
 
-    fn read(&self, offset: u64) -> Result<Read, Refusal> {
+    fn read(&self, offset: u64) -> Result<Read, ApiError> {
         let read = async { timeout(LOAD_TIMEOUT, self.streams.read(&self.name, offset)).await };
         let message = "this broker cannot load part of the stream now: try another broker";
-        self.runtime.block_on(read).map_err(|_| Refusal::new(Reason::Unavailable, message))
+        self.runtime.block_on(read).map_err(|_| ApiError::new(Reason::Unavailable, message))
     }
 }
 
-fn unknown(name: &str) -> Refusal {
-    Refusal::new(Reason::NotFound, format!("there is no stream {:?}", cut(name)))
+fn unknown(name: &str) -> ApiError {
+    ApiError::new(Reason::NotFound, format!("there is no stream {:?}", cut(name)))
 }

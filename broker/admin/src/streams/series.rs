@@ -13,11 +13,11 @@ use broker_sql::{Context, Query};
 use serde::Deserialize;
 
 use super::scan::Scan;
-use crate::console::invalid;
+use crate::api_error::ApiError;
 use crate::paging::limit;
-use crate::refusal::Refusal;
+use crate::record_edits::invalid;
 use crate::route::{Answer, Call};
-use crate::rule_trial::with_rule;
+use crate::rule_dry_run::with_rule;
 use broker_kinds::integrations::with_sql_message;
 
 /// The time budget for all intervals.
@@ -50,7 +50,7 @@ fn sum_up(
     ids: &Range<u64>,
     limit: usize,
     number: impl Fn(Item<'_>) -> Option<f64>,
-) -> Result<StreamSeries, Refusal> {
+) -> Result<StreamSeries, ApiError> {
     // Identifiers are microseconds.
     let span = ids.end.saturating_sub(ids.start);
     let step_ms = span.div_ceil(limit as u64 * 1_000).max(1);

@@ -9,8 +9,8 @@ use broker_config::{EtcdPeers, Server};
 use serde_json::{Value, json};
 
 use super::Discovery;
-use super::found::Finder;
-use super::http::{Answer, Cause, Client, HttpError};
+use super::http::{Cause, Client, HttpError, StreamingResponse};
+use super::watcher::DiscoveryReporter;
 
 /// Watch duration before a full relist.
 const WATCH: Duration = Duration::from_secs(240);
@@ -22,7 +22,7 @@ impl Discovery {
     /// Registers broker `name` and starts watching its peers on the current runtime.
     #[must_use]
     pub fn etcd(peers: EtcdPeers, name: &str) -> Self {
-        let (mut finder, found) = Finder::new("etcd");
+        let (mut finder, found) = DiscoveryReporter::new("etcd");
         let name = name.to_owned();
         tokio::spawn(async move {
             let mut at = 0;
@@ -43,7 +43,7 @@ async fn serve(
     peers: &EtcdPeers,
     endpoint: &Server,
     name: &str,
-    finder: &mut Finder,
+    finder: &mut DiscoveryReporter,
 ) -> Result<(), String> {
     let client = Client::new(endpoint.clone(), peers.ca_file.clone(), peers.identity.clone());
     let mut etcd = Etcd(client.await?);
@@ -66,7 +66,7 @@ async fn serve(
 struct Etcd(Client);
 
 impl Etcd {
-    async fn open(&self, path: &str, body: &Value) -> Result<Answer, String> {
+    async fn open(&self, path: &str, body: &Value) -> Result<StreamingResponse, String> {
         self.0.call(path, Some(body.to_string())).await.map_err(|error| explain(&error))
     }
 
@@ -100,7 +100,7 @@ impl Etcd {
     }
 
     /// Lists and watches the registrations in a loop.
-    async fn follow(&self, prefix: &str, finder: &mut Finder) -> Result<(), String> {
+    async fn follow(&self, prefix: &str, finder: &mut DiscoveryReporter) -> Result<(), String> {
         let (key, end) = (encode(prefix), encode(&end_of(prefix)));
         loop {
             let range = json!({ "key": key, "range_end": end });
@@ -120,16 +120,16 @@ impl Etcd {
             // A watch that stays idle for too long may be dead.
             let watched = watch(events, &mut registered, finder);
             tokio::time::timeout(WATCH, watched).await.unwrap_or(Ok(()))?;
-            Finder::pause().await;
+            DiscoveryReporter::pause().await;
         }
     }
 }
 
 /// Applies watch events until a relist is needed.
 async fn watch(
-    mut events: Answer,
+    mut events: StreamingResponse,
     registered: &mut Registered,
-    finder: &mut Finder,
+    finder: &mut DiscoveryReporter,
 ) -> Result<(), String> {
     while let Some(line) = events.line().await.map_err(|error| explain(&error))? {
         let event: Value = serde_json::from_slice(&line)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_certificates::tls_error;
 use broker_config::{RemoteTls, Server, TlsMode};
-use broker_remote::{Failure, SocketTask, address_of, client_config, net, web};
+use broker_remote::{Failure, SocketTask, address_of, client_config, http_client, net};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -50,7 +50,7 @@ pub(super) struct Client {
 }
 
 /// A streamed response. Dropping it closes the connection.
-pub(super) struct Answer {
+pub(super) struct StreamingResponse {
     address: String,
     body: Incoming,
     received: BytesMut,
@@ -78,7 +78,11 @@ impl Client {
     }
 
     /// Sends a GET, or a POST with `json`. Returns the response if its status is 200.
-    pub(super) async fn call(&self, path: &str, json: Option<String>) -> Result<Answer, HttpError> {
+    pub(super) async fn call(
+        &self,
+        path: &str,
+        json: Option<String>,
+    ) -> Result<StreamingResponse, HttpError> {
         let asked = async {
             let (status, mut answer) =
                 self.ask(path, json).await.map_err(|error| ended(&self.address, &*error))?;
@@ -98,13 +102,13 @@ impl Client {
         &self,
         path: &str,
         json: Option<String>,
-    ) -> Result<(StatusCode, Answer), Box<dyn Error + Send + Sync>> {
+    ) -> Result<(StatusCode, StreamingResponse), Box<dyn Error + Send + Sync>> {
         let tcp = net::tcp(&self.server.host, self.server.port).await?;
         let stream = match &self.tls {
             Some(config) => net::secure(tcp, &self.server.host, Arc::clone(config)).await?,
             None => Box::new(tcp),
         };
-        let (mut sender, _socket) = web::speak(stream).await?;
+        let (mut sender, _socket) = http_client::speak(stream).await?;
         let mut request = Request::builder()
             .method(if json.is_some() { Method::POST } else { Method::GET })
             .uri(path)
@@ -117,7 +121,7 @@ impl Client {
         let request = request.body(Full::from(json.unwrap_or_default()))?;
         let (head, body) = sender.send_request(request).await?.into_parts();
         let address = self.address.clone();
-        Ok((head.status, Answer { address, body, received: BytesMut::new(), _socket }))
+        Ok((head.status, StreamingResponse { address, body, received: BytesMut::new(), _socket }))
     }
 }
 
@@ -149,7 +153,7 @@ const fn is_of_certificate(alert: AlertDescription) -> bool {
     )
 }
 
-impl Answer {
+impl StreamingResponse {
     /// Reads the whole body, with a timeout.
     pub(super) async fn whole(&mut self) -> Result<Vec<u8>, HttpError> {
         let read = async {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use broker_config::{KubernetesPeers, Server};
 
 use super::Discovery;
-use super::found::Finder;
+use super::endpoint_slices::Slices;
 use super::http::{Cause, Client, HttpError};
-use super::slices::Slices;
+use super::watcher::DiscoveryReporter;
 
 /// Mount path of a Pod's service account credentials.
 const MOUNTED: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -23,11 +23,11 @@ impl Discovery {
     /// Starts watching a Service's EndpointSlices on the current runtime.
     #[must_use]
     pub fn kubernetes(peers: KubernetesPeers) -> Self {
-        let (mut finder, found) = Finder::new("the Kubernetes API server");
+        let (mut finder, found) = DiscoveryReporter::new("the Kubernetes API server");
         tokio::spawn(async move {
             while !finder.is_unwanted() {
                 match watch(&peers, &mut finder).await {
-                    Ok(()) => Finder::pause().await,
+                    Ok(()) => DiscoveryReporter::pause().await,
                     Err(problem) => finder.failed(problem).await,
                 }
             }
@@ -37,7 +37,7 @@ impl Discovery {
 }
 
 /// Lists and watches until the watch ends.
-async fn watch(peers: &KubernetesPeers, finder: &mut Finder) -> Result<(), String> {
+async fn watch(peers: &KubernetesPeers, finder: &mut DiscoveryReporter) -> Result<(), String> {
     let namespace = match &peers.namespace {
         Some(namespace) => namespace.clone(),
         None => text(&Path::new(MOUNTED).join("namespace"))?,

@@ -1,17 +1,17 @@
 //! Peer discovery: a static list, a DNS name, or a watch (Kubernetes, etcd, SRV records). IO: name
 //! resolution.
 
+mod endpoint_slices;
 mod etcd;
-mod found;
 mod http;
 mod kubernetes;
-mod slices;
 mod srv;
+mod watcher;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pub use found::Found;
+pub use watcher::DiscoveredPeers;
 
 /// Maximum addresses per discovery round. The rest are left for later rounds.
 const ADDRESSES_MAX: usize = 64;
@@ -32,7 +32,7 @@ pub enum Discovery {
         port: u16,
     },
     /// Addresses supplied by a watch task.
-    Watched(Found),
+    Watched(DiscoveredPeers),
 }
 
 impl Discovery {

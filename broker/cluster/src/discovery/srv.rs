@@ -11,7 +11,7 @@ use hickory_resolver::config::{LookupIpStrategy, NameServerConfig, ResolverConfi
 use hickory_resolver::net::NetError;
 use hickory_resolver::proto::rr::RData;
 
-use super::found::Finder;
+use super::watcher::DiscoveryReporter;
 use super::{ADDRESSES_MAX, Discovery};
 
 /// How long a response is cached at most, so that a long TTL doesn't hide a new broker.
@@ -21,7 +21,7 @@ impl Discovery {
     /// Begins to poll the SRV records of a name, on the current runtime.
     #[must_use]
     pub fn srv(peers: SrvPeers) -> Self {
-        let (mut finder, found) = Finder::new("DNS");
+        let (mut finder, found) = DiscoveryReporter::new("DNS");
         tokio::spawn(async move {
             while !finder.is_unwanted() {
                 if let Err(problem) = poll(&peers, &mut finder).await {
@@ -54,7 +54,7 @@ fn resolver(nameservers: &[SocketAddr]) -> Result<TokioResolver, NetError> {
 }
 
 /// Every broker connects to all others, so priorities and weights don't matter.
-async fn poll(peers: &SrvPeers, finder: &mut Finder) -> Result<(), String> {
+async fn poll(peers: &SrvPeers, finder: &mut DiscoveryReporter) -> Result<(), String> {
     let resolver = resolver(&peers.nameservers).map_err(describe)?;
     while !finder.is_unwanted() {
         let response = resolver.srv_lookup(peers.name.as_str()).await.map_err(describe)?;
@@ -81,7 +81,7 @@ async fn poll(peers: &SrvPeers, finder: &mut Finder) -> Result<(), String> {
             return Err(problem);
         }
         finder.found(addresses);
-        Finder::pause().await;
+        DiscoveryReporter::pause().await;
     }
     Ok(())
 }

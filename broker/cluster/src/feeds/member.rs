@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-use broker_core::engine::Reach;
+use broker_core::engine::CommitLevel;
 use broker_core::feed::{FeedError, FeedMember, Publication, Publishing, Queued};
 use broker_core::state::OperationOutcome;
-use broker_core::state::feeds::{FeedCursor, FeedOperation, Standing};
+use broker_core::state::feeds::{FeedCursor, FeedOperation, MemberRole};
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
 use tokio::runtime::Handle;
@@ -62,7 +62,7 @@ impl<E: Environment> Feeds<E> {
     /// `Unavailable`, because messages may already be assigned to this broker.
     pub async fn join(&self, feed: &str) -> Result<Member<E>, FeedError> {
         let (answer, answered) = oneshot::channel();
-        let joined = self.propose(vec![FeedOperation::Join { feed }], Reach::AppliedHere);
+        let joined = self.propose(vec![FeedOperation::Join { feed }], CommitLevel::AppliedHere);
         let (feeds, feed) = (self.clone(), feed.to_owned());
         self.spawn(async move {
             let member = joined.await.and_then(|outcomes| match outcomes[..] {
@@ -83,7 +83,7 @@ impl<E: Environment> Feeds<E> {
     }
 
     /// Proposes operations until they are committed.
-    async fn insist(&self, operations: Vec<FeedOperation<'_>>, reach: Reach) {
+    async fn insist(&self, operations: Vec<FeedOperation<'_>>, reach: CommitLevel) {
         while self.propose(operations.clone(), reach).await.is_err() {
             E::Runtime::sleep(RETRY_PAUSE).await;
         }
@@ -108,10 +108,10 @@ impl<E: Environment> Member<E> {
         member.feeds.spawn(async move {
             while asked.recv().await.is_some() {
                 let numbers = std::mem::take(&mut *lock(&acknowledged));
-                feeds.insist(removals(&feed, &numbers), Reach::Later).await;
+                feeds.insist(removals(&feed, &numbers), CommitLevel::Later).await;
             }
             let leave = FeedOperation::Leave { feed: &feed, attachment };
-            feeds.insist(vec![leave], Reach::AppliedHere).await;
+            feeds.insist(vec![leave], CommitLevel::AppliedHere).await;
             drop(has_left);
         });
         member
@@ -134,14 +134,14 @@ impl<E: Environment> Member<E> {
     }
 
     /// Calls `look` after each change until it finds something, or the membership ends.
-    async fn wait<T>(&self, mut look: impl FnMut(Standing) -> Option<T>) -> Result<T, FeedError> {
+    async fn wait<T>(&self, mut look: impl FnMut(MemberRole) -> Option<T>) -> Result<T, FeedError> {
         let (store, waker) = (&self.feeds.store, Waker::from(Arc::clone(&self.changes)));
         loop {
             let mut changed = pin!(self.changes.0.notified());
             // Register before checking, so that no wake-up is missed.
             changed.as_mut().enable();
             let standing = store.feeds().watch(&self.feed, self.attachment, &waker);
-            if standing == Standing::Gone || self.is_cut_off() {
+            if standing == MemberRole::Gone || self.is_cut_off() {
                 return Err(FeedError::Lost);
             }
             if let Some(found) = look(standing) {
@@ -158,7 +158,7 @@ impl<E: Environment> Member<E> {
 
 impl<E: Environment> FeedMember for Member<E> {
     async fn turn(&self) -> Result<(), FeedError> {
-        self.wait(|standing| (standing == Standing::First).then_some(())).await?;
+        self.wait(|standing| (standing == MemberRole::First).then_some(())).await?;
         self.feeds.queue_newly_retained(&self.feed).await
     }
 

@@ -1,31 +1,31 @@
 //! Integration queues (feeds) for rule and bridge threads: reads the local replica and proposes
 //! changes. IO. See ADR 14.
 
-mod gate;
 mod member;
 mod retained;
+mod validation;
 
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use broker_core::cluster_state::Feature;
-use broker_core::engine::Reach;
+use broker_core::engine::CommitLevel;
 use broker_core::feed::{
-    Accepted, FeedError, FeedLag, FeedSpec, Publication, Publishing, Queued, Stamp,
+    FeedError, FeedLag, FeedSpec, Publication, PublishOutcome, Publishing, Queued, Stamp,
 };
+use broker_core::message_store::MessageLost;
 use broker_core::router::Message;
 use broker_core::state::feeds::FeedOperation;
 use broker_core::state::{MessageForm, Operation, OperationOutcome, ReplicatedState};
-use broker_core::stored::MessageLost;
 use futures::future::join_all;
 use tokio::runtime::Handle;
 
-use gate::Answer;
-pub use gate::{Gates, Judge};
 pub use member::Member;
+use validation::PendingResult;
+pub use validation::{Validator, ValidatorFactory};
 
-use super::meta::{MetaGroup, ProposeError};
+use super::raft::{ProposeError, RaftGroup};
 use super::streams::Streams;
 use super::{Environment, Process, WallClock};
 
@@ -45,7 +45,7 @@ const STAMP_BYTES: usize = 256;
 /// The feeds of the cluster. Cheap to clone, and usable from any thread with a runtime.
 #[derive(Clone)]
 pub struct Feeds<E: Environment = Process> {
-    meta: MetaGroup<E>,
+    meta: RaftGroup<E>,
     store: Arc<ReplicatedState>,
     clock: E::Clock,
     /// Runs the members' commits, which must outlast a member's own thread.
@@ -54,13 +54,13 @@ pub struct Feeds<E: Environment = Process> {
     reserve: Arc<AtomicUsize>,
     /// Whether a new filter skips retained messages whose publishers are no longer authorised.
     checks_retained_source: bool,
-    gates: Option<Gates>,
+    gates: Option<ValidatorFactory>,
 }
 
 impl<E: Environment> Feeds<E> {
     /// Starts nothing. The caller's runtime later commits the members' acknowledgements.
     #[must_use]
-    pub fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
+    pub fn new(meta: RaftGroup<E>, clock: E::Clock) -> Self {
         let (runtime, reserve) = (Handle::try_current().ok(), Arc::new(RESERVE_BYTES.into()));
         Self {
             store: meta.state(),
@@ -97,7 +97,7 @@ impl<E: Environment> Feeds<E> {
             return Ok(());
         }
         let declaration = FeedOperation::Declare { serial, feeds };
-        match self.propose(vec![declaration], Reach::AppliedHere).await?[..] {
+        match self.propose(vec![declaration], CommitLevel::AppliedHere).await?[..] {
             [OperationOutcome::Malformed] => Err(FeedError::TooLarge),
             _ => Ok(()),
         }
@@ -140,7 +140,7 @@ impl<E: Environment> Feeds<E> {
     /// # Errors
     /// `TooOld`, `Unavailable`.
     pub async fn remove(&self, feed: &str, numbers: &[u64]) -> Result<(), FeedError> {
-        self.propose(removals(feed, numbers), Reach::AppliedHere).await.map(drop)
+        self.propose(removals(feed, numbers), CommitLevel::AppliedHere).await.map(drop)
     }
 
     /// Validates and proposes messages immediately, in call order. Resolves once they are routed,
@@ -161,9 +161,9 @@ impl<E: Environment> Feeds<E> {
         };
         let (mut operations, mut answers) = (Vec::new(), Vec::new());
         for (publication, judged) in publications.clone().zip(&judged) {
-            answers.push(Answer::prepare(publication, judged.as_ref(), &mut operations));
+            answers.push(PendingResult::prepare(publication, judged.as_ref(), &mut operations));
         }
-        let proposed = self.propose_operations(operations, Reach::AppliedHere);
+        let proposed = self.propose_operations(operations, CommitLevel::AppliedHere);
         let is_routed = publications.any(|publication| publication.feed.is_none());
         let events = self.meta.session_events();
         Box::pin(async move {
@@ -205,7 +205,7 @@ impl<E: Environment> Feeds<E> {
     fn propose(
         &self,
         operations: Vec<FeedOperation<'_>>,
-        reach: Reach,
+        reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
         self.propose_operations(operations.into_iter().map(Operation::Feed).collect(), reach)
     }
@@ -214,7 +214,7 @@ impl<E: Environment> Feeds<E> {
     fn propose_operations(
         &self,
         operations: Vec<Operation<'_>>,
-        reach: Reach,
+        reach: CommitLevel,
     ) -> impl Future<Output = Result<Vec<OperationOutcome>, FeedError>> + Send + use<E> {
         let (meta, now) = (self.meta.clone(), self.clock.now());
         let proposed = self.store.has_feature(Feature::Feeds).then(|| {
@@ -270,12 +270,14 @@ fn batches(operations: Vec<Operation<'_>>) -> Vec<Vec<u8>> {
     batches
 }
 
-fn accepted(outcome: OperationOutcome) -> Accepted {
+fn accepted(outcome: OperationOutcome) -> PublishOutcome {
     match outcome {
-        OperationOutcome::Done => Accepted::Yes,
-        OperationOutcome::Full => Accepted::Full,
-        OperationOutcome::NoFeed => Accepted::NoFeed,
-        OperationOutcome::Refused => Accepted::Refused("stream of its topic: it is full".into()),
-        _ => Accepted::Invalid,
+        OperationOutcome::Done => PublishOutcome::Yes,
+        OperationOutcome::Full => PublishOutcome::Full,
+        OperationOutcome::NoFeed => PublishOutcome::NoFeed,
+        OperationOutcome::Refused => {
+            PublishOutcome::Refused("stream of its topic: it is full".into())
+        }
+        _ => PublishOutcome::Invalid,
     }
 }

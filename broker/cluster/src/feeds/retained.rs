@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use broker_core::engine::Reach;
+use broker_core::engine::CommitLevel;
 use broker_core::feed::{EVENTS_PREFIX, FeedError};
 use broker_core::retained::{RetainedSearch, RetainedSource as _};
 use broker_core::router::Message;
@@ -23,7 +23,7 @@ impl<E: Environment> Feeds<E> {
         for (position, filter) in filters.iter().enumerate() {
             self.queue_matches(feed, filter, &filters[..position]).await?;
             let done = FeedOperation::RetainedDone { feed, filter };
-            self.propose(vec![done], Reach::AppliedHere).await?;
+            self.propose(vec![done], CommitLevel::AppliedHere).await?;
         }
         Ok(())
     }
@@ -60,7 +60,7 @@ impl<E: Environment> Feeds<E> {
             });
             let forms = found.iter().map(MessageForm::of);
             let operations = forms.map(|message| FeedOperation::Retained { feed, message });
-            let proposed = self.propose(operations.collect(), Reach::AppliedHere);
+            let proposed = self.propose(operations.collect(), CommitLevel::AppliedHere);
             proposed.await?;
         }
         Ok(())

@@ -7,9 +7,9 @@
 
 mod core;
 mod counters;
-mod enforcement;
 mod outbox;
 mod peers;
+mod policy_enforcement;
 mod readiness;
 mod run;
 mod sessions;
@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, watch};
 
 pub use counters::{HubCounters, HubReading};
 
-use crate::meta::MetaGroup;
+use crate::raft::RaftGroup;
 use crate::threads::{GateHandle, ToHub, WorkerHandle};
 use crate::{Environment, Process, WallClock};
 
@@ -39,7 +39,7 @@ pub struct HubParts<E: Environment = Process> {
     /// The peer links; not started yet, so that no frame is missed.
     pub links: E::Links,
     /// The Raft group.
-    pub meta: MetaGroup<E>,
+    pub meta: RaftGroup<E>,
     /// The process's clock.
     pub clock: E::Clock,
     /// The workers, indexed by ID.

@@ -11,7 +11,7 @@ use crate::{Environment, LinkEvent, PeerHandler, PeerLinks, Replier};
 use broker_process::sync::lock;
 
 /// Sends frames to peers. Frames to a node arrive in order unless the link fails.
-pub(super) trait Carrier: Send {
+pub(super) trait PeerTransport: Send {
     /// Whether the node supports this feature level.
     fn knows(&self, node: NodeId, level: u16) -> bool;
 
@@ -22,19 +22,19 @@ pub(super) trait Carrier: Send {
     fn has_room(&self, node: NodeId) -> bool;
 
     /// Queues a frame unless the node is behind.
-    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried;
+    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome;
 }
 
 /// The result of sending a droppable frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Carried {
+pub(super) enum SendOutcome {
     Queued,
     /// The node reads too slowly.
     Behind,
     NoLink,
 }
 
-impl<L: PeerLinks> Carrier for L {
+impl<L: PeerLinks> PeerTransport for L {
     fn knows(&self, node: NodeId, level: u16) -> bool {
         self.feature_level_max(node).is_some_and(|known| known >= level)
     }
@@ -47,11 +47,11 @@ impl<L: PeerLinks> Carrier for L {
         PeerLinks::has_room(self, node)
     }
 
-    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried {
+    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome {
         match self.send_droppable(node, kind, body) {
-            Ok(true) => Carried::Queued,
-            Ok(false) => Carried::Behind,
-            Err(_) => Carried::NoLink,
+            Ok(true) => SendOutcome::Queued,
+            Ok(false) => SendOutcome::Behind,
+            Err(_) => SendOutcome::NoLink,
         }
     }
 }

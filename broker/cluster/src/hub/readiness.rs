@@ -3,7 +3,7 @@
 use broker_config::PartitionPolicy;
 use broker_core::types::Millis;
 
-use crate::meta::{LEADERLESS_MILLIS_MAX, MetaPhase, MetaRole};
+use crate::raft::{LEADERLESS_MILLIS_MAX, RaftPhase, RaftRole};
 use crate::threads::GateState;
 
 /// How long a serving node may continuously lag the commit index while in contact with a leader, in
@@ -16,9 +16,9 @@ const INTEREST_MILLIS_MAX: u64 = 3_000;
 
 /// The inputs of a readiness decision.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Facts {
-    pub(super) phase: MetaPhase,
-    pub(super) role: MetaRole,
+pub(super) struct ReadinessInputs {
+    pub(super) phase: RaftPhase,
+    pub(super) role: RaftRole,
     /// Whether this node is in contact with a leader, or is leader with a quorum.
     pub(super) hears_leader: bool,
     /// Whether the cluster has other members.
@@ -42,7 +42,7 @@ pub(super) struct Facts {
 
 /// The readiness decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Verdict {
+pub(super) struct ReadinessDecision {
     pub(super) gate: GateState,
     /// The node must disconnect its clients, because it cannot act for the cluster.
     pub(super) is_fenced: bool,
@@ -87,7 +87,7 @@ impl Readiness {
         }
     }
 
-    pub(super) fn judge(&mut self, now: Millis, facts: Facts) -> Verdict {
+    pub(super) fn judge(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
         let verdict = self.verdict(now, facts);
         self.is_open = verdict.gate == GateState::Open;
         self.lease_end = match (verdict.is_fenced, self.can_be_left_behind(facts)) {
@@ -105,18 +105,18 @@ impl Readiness {
     }
 
     /// Detects a freeze long enough for the access policy to have changed without this node. It is
-    /// then fenced until it [has caught up](Facts::has_made_up). Call before each decision.
+    /// then fenced until it [has caught up](ReadinessInputs::has_made_up). Call before each decision.
     pub(super) fn wakes(&mut self, now: Millis) -> bool {
         let was_frozen = now.since(self.judged_at) >= LEADERLESS_MILLIS_MAX;
         self.is_waking |= was_frozen;
         was_frozen
     }
 
-    fn can_be_left_behind(&self, facts: Facts) -> bool {
+    fn can_be_left_behind(&self, facts: ReadinessInputs) -> bool {
         self.policy == PartitionPolicy::Fence && self.has_served && facts.has_others
     }
 
-    fn verdict(&mut self, now: Millis, facts: Facts) -> Verdict {
+    fn verdict(&mut self, now: Millis, facts: ReadinessInputs) -> ReadinessDecision {
         let is_alone = match self.cluster(now, facts) {
             Ok(is_alone) => is_alone,
             Err(verdict) => {
@@ -145,35 +145,39 @@ impl Readiness {
         let since = *self.waits_since.get_or_insert(now);
         let has_waited = now.since(since) >= INTEREST_MILLIS_MAX && !facts.is_interest_awaited;
         if !facts.is_interest_coming && (self.is_open || facts.is_interest_known || has_waited) {
-            return Verdict { gate: GateState::Open, is_fenced: false, is_alone };
+            return ReadinessDecision { gate: GateState::Open, is_fenced: false, is_alone };
         }
         closed("waiting to learn which topics the other brokers' clients subscribe to", false)
     }
 
     /// Checks that this node may act for the cluster. `Ok(true)` means serving without a leader.
-    fn cluster(&mut self, now: Millis, facts: Facts) -> Result<bool, Verdict> {
+    fn cluster(&mut self, now: Millis, facts: ReadinessInputs) -> Result<bool, ReadinessDecision> {
         match (facts.phase, facts.role) {
-            (MetaPhase::Uninitialised, _) => Err(self.expel(
+            (RaftPhase::Uninitialised, _) => Err(self.expel(
                 "the data directory is empty: bootstrap the cluster here or add this broker to it",
             )),
-            (_, MetaRole::None) => Err(self.expel("this broker is not a member of the cluster")),
-            (MetaPhase::Serving, _) => {
+            (_, RaftRole::None) => Err(self.expel("this broker is not a member of the cluster")),
+            (RaftPhase::Serving, _) => {
                 self.has_served = true;
                 self.is_expelled = false;
                 self.lost_since = None;
                 self.served_at = now;
                 Ok(false)
             }
-            (MetaPhase::Joining, _) if !self.has_served => {
+            (RaftPhase::Joining, _) if !self.has_served => {
                 let reason = "this broker has not caught up with the cluster yet";
                 Err(closed(reason, self.is_expelled))
             }
-            (MetaPhase::Joining, _) => self.without_the_newest(now, facts.hears_leader),
+            (RaftPhase::Joining, _) => self.without_the_newest(now, facts.hears_leader),
         }
     }
 
     /// Handles a previously serving node that is lagging or has lost the leader.
-    fn without_the_newest(&mut self, now: Millis, hears_leader: bool) -> Result<bool, Verdict> {
+    fn without_the_newest(
+        &mut self,
+        now: Millis,
+        hears_leader: bool,
+    ) -> Result<bool, ReadinessDecision> {
         let was_lost = |since: Millis| now.since(since) >= LEADERLESS_MILLIS_MAX;
         if hears_leader && !self.lost_since.is_some_and(was_lost) {
             self.lost_since = None;
@@ -200,25 +204,25 @@ impl Readiness {
     }
 
     /// Handles a non-member: its clients are disconnected without a grace period.
-    fn expel(&mut self, reason: &str) -> Verdict {
+    fn expel(&mut self, reason: &str) -> ReadinessDecision {
         self.is_expelled |= std::mem::take(&mut self.has_served);
         self.lost_since = None;
         closed(reason, self.is_expelled)
     }
 }
 
-fn closed(reason: &str, is_fenced: bool) -> Verdict {
+fn closed(reason: &str, is_fenced: bool) -> ReadinessDecision {
     let gate = GateState::Closed { reason: reason.to_owned() };
-    Verdict { gate, is_fenced, is_alone: false }
+    ReadinessDecision { gate, is_fenced, is_alone: false }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const SERVING: Facts = Facts {
-        phase: MetaPhase::Serving,
-        role: MetaRole::Follower,
+    const SERVING: ReadinessInputs = ReadinessInputs {
+        phase: RaftPhase::Serving,
+        role: RaftRole::Follower,
         hears_leader: true,
         has_others: true,
         is_interest_awaited: false,
@@ -230,19 +234,19 @@ mod tests {
         has_arbiter: true,
         is_state_current: true,
     };
-    const BEHIND: Facts = Facts { phase: MetaPhase::Joining, ..SERVING };
-    const LOST: Facts = Facts { hears_leader: false, ..BEHIND };
+    const BEHIND: ReadinessInputs = ReadinessInputs { phase: RaftPhase::Joining, ..SERVING };
+    const LOST: ReadinessInputs = ReadinessInputs { hears_leader: false, ..BEHIND };
 
     #[test]
     fn a_policy_on_its_way_to_the_workers_delays_the_opening_and_closes_nothing() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let on_its_way = Facts { is_policy_enforced: false, ..SERVING };
+        let on_its_way = ReadinessInputs { is_policy_enforced: false, ..SERVING };
         assert_ne!(readiness.judge(Millis(0), on_its_way).gate, GateState::Open);
         assert_eq!(readiness.judge(Millis(1), SERVING).gate, GateState::Open);
         assert_eq!(readiness.judge(Millis(2), on_its_way).gate, GateState::Open);
     }
 
-    fn reason(verdict: &Verdict) -> &str {
+    fn reason(verdict: &ReadinessDecision) -> &str {
         match &verdict.gate {
             GateState::Open => "",
             GateState::Closed { reason } => reason,
@@ -285,7 +289,7 @@ mod tests {
     #[test]
     fn nobody_is_let_in_before_there_is_a_way_to_the_leader() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let apart = Facts { has_arbiter: false, ..SERVING };
+        let apart = ReadinessInputs { has_arbiter: false, ..SERVING };
         assert!(reason(&readiness.judge(Millis(0), apart)).contains("no link to the leader"));
         assert_eq!(readiness.judge(Millis(1), SERVING).gate, GateState::Open);
         assert_eq!(readiness.judge(Millis(2), apart).gate, GateState::Open, "an election");
@@ -297,7 +301,10 @@ mod tests {
         readiness.judge(Millis(0), SERVING);
         readiness.judge(Millis(1), LOST);
         let verdict = readiness.judge(Millis(1_000_000), LOST);
-        assert_eq!(verdict, Verdict { gate: GateState::Open, is_fenced: false, is_alone: true });
+        assert_eq!(
+            verdict,
+            ReadinessDecision { gate: GateState::Open, is_fenced: false, is_alone: true }
+        );
         assert!(!readiness.judge(Millis(1_000_001), SERVING).is_alone);
     }
 
@@ -305,7 +312,7 @@ mod tests {
     fn one_that_was_removed_serves_nobody() {
         let mut readiness = Readiness::new(PartitionPolicy::Serve);
         readiness.judge(Millis(0), SERVING);
-        let removed = Facts { role: MetaRole::None, ..LOST };
+        let removed = ReadinessInputs { role: RaftRole::None, ..LOST };
         let verdict = readiness.judge(Millis(1), removed);
         assert!(verdict.is_fenced && reason(&verdict).contains("not a member"));
         assert!(readiness.judge(Millis(2), removed).is_fenced);
@@ -316,7 +323,8 @@ mod tests {
     #[test]
     fn one_that_never_served_has_nobody_to_fence() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let empty = Facts { phase: MetaPhase::Uninitialised, role: MetaRole::None, ..LOST };
+        let empty =
+            ReadinessInputs { phase: RaftPhase::Uninitialised, role: RaftRole::None, ..LOST };
         let verdict = readiness.judge(Millis(0), empty);
         assert!(!verdict.is_fenced && reason(&verdict).contains("bootstrap"));
     }
@@ -324,9 +332,9 @@ mod tests {
     #[test]
     fn drain_and_a_policy_that_is_not_enforced_close_the_gate_only() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let draining = readiness.judge(Millis(0), Facts { is_draining: true, ..SERVING });
+        let draining = readiness.judge(Millis(0), ReadinessInputs { is_draining: true, ..SERVING });
         assert!(!draining.is_fenced && reason(&draining).contains("drained"));
-        let late = Facts { is_policy_enforced: false, ..SERVING };
+        let late = ReadinessInputs { is_policy_enforced: false, ..SERVING };
         let verdict = readiness.judge(Millis(0), late);
         assert!(!verdict.is_fenced && reason(&verdict).contains("policy"));
     }
@@ -334,7 +342,7 @@ mod tests {
     #[test]
     fn the_others_interest_is_waited_for_once_and_not_for_ever() {
         let mut readiness = Readiness::new(PartitionPolicy::Fence);
-        let deaf = Facts { is_interest_known: false, ..SERVING };
+        let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
         assert!(reason(&readiness.judge(Millis(0), deaf)).contains("subscribe"));
         assert!(reason(&readiness.judge(Millis(2_999), deaf)).contains("subscribe"));
         assert_eq!(readiness.judge(Millis(3_000), deaf).gate, GateState::Open);
@@ -346,10 +354,10 @@ mod tests {
 
     #[test]
     fn one_that_lacks_the_interest_of_a_live_peer_is_not_ready_however_long_that_takes() {
-        let deaf = Facts { is_interest_known: false, ..SERVING };
+        let deaf = ReadinessInputs { is_interest_known: false, ..SERVING };
         for facts in [
-            Facts { is_interest_coming: true, ..deaf },
-            Facts { is_interest_awaited: true, ..deaf },
+            ReadinessInputs { is_interest_coming: true, ..deaf },
+            ReadinessInputs { is_interest_awaited: true, ..deaf },
         ] {
             let mut readiness = Readiness::new(PartitionPolicy::Fence);
             for now in [0, 60_000] {
@@ -367,15 +375,15 @@ mod tests {
         assert_eq!(readiness.lease_end(), Millis(6_000));
         assert!(!readiness.wakes(Millis(5_999)) && readiness.wakes(Millis(6_000)));
         for facts in [
-            Facts { has_made_up: false, ..SERVING },
-            Facts { is_policy_enforced: false, ..SERVING },
+            ReadinessInputs { has_made_up: false, ..SERVING },
+            ReadinessInputs { is_policy_enforced: false, ..SERVING },
         ] {
             assert!(readiness.judge(Millis(6_000), facts).is_fenced);
             assert_eq!(readiness.lease_end(), Millis(6_000));
         }
         assert_eq!(readiness.judge(Millis(6_100), SERVING).gate, GateState::Open);
 
-        readiness.judge(Millis(6_200), Facts { has_others: false, ..SERVING });
+        readiness.judge(Millis(6_200), ReadinessInputs { has_others: false, ..SERVING });
         assert!(!readiness.wakes(Millis(99_000)) && readiness.lease_end() == Millis::NEVER);
     }
 }

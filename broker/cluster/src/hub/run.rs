@@ -7,7 +7,7 @@ use broker_config::{Durability, SharedSubscriptionStrategy};
 use broker_core::cluster_state::{Command, Outcome};
 use broker_core::engine::CommitOutcome;
 use broker_core::interest::SLICE_FILTERS_MAX;
-use broker_core::state::WillKeeping;
+use broker_core::state::WillStorage;
 use broker_core::types::Millis;
 use openraft::AsyncRuntime;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -16,15 +16,15 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::core::{Core, CoreParts};
 use super::counters::HubCounters;
 use super::peers::HubService;
-use super::readiness::{Facts, Readiness};
-use super::sessions::Currency;
+use super::readiness::{Readiness, ReadinessInputs};
+use super::sessions::CatchUp;
 use super::wire;
 use super::{Drain, Hub, HubParts, sessions};
-use crate::meta::{MetaGroup, MetaPhase, ProposeError, Proposed};
+use crate::raft::{ProposeError, Proposed, RaftGroup, RaftPhase};
 use crate::threads::{GateHandle, GateState, ToHub, ToWorker, WorkerHandle, WorkerId};
 use crate::{Environment, FrameKind, PeerLinks, WallClock, spawn};
 use broker_process::sync::lock;
-use broker_process::wakes::gathered;
+use broker_process::wake_batching::gathered;
 
 /// Maximum worker messages per batch, so that peer frames are not starved.
 const BATCH_MESSAGES_MAX: usize = 256;
@@ -58,7 +58,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         counters: Arc::clone(&counters),
     });
     if parts.has_cluster {
-        parts.meta.state().wills().set_keeping(WillKeeping::Replicated);
+        parts.meta.state().wills().set_keeping(WillStorage::Replicated);
         lock(&core).meta = Some(parts.meta.clone());
         spawn::<E>(parts.meta.clone().publish_orphans());
     }
@@ -79,7 +79,7 @@ pub(super) fn start<E: Environment>(parts: HubParts<E>) -> Hub<E> {
         is_fenced: false,
         is_alone: false,
         look_interval: LOOK_INTERVAL,
-        currency: Currency::new(parts.config.durability != Durability::Memory),
+        currency: CatchUp::new(parts.config.durability != Durability::Memory),
         workers: parts.workers,
         making_up: None,
         told: (0, None),
@@ -93,7 +93,7 @@ struct HubTask<E: Environment> {
     core: Arc<Mutex<Core<E>>>,
     clock: E::Clock,
     /// In an `Arc`, because each proposal needs it and the handle has dozens of fields.
-    meta: Arc<MetaGroup<E>>,
+    meta: Arc<RaftGroup<E>>,
     has_cluster: bool,
     queue: mpsc::Receiver<ToHub>,
     gate: GateHandle,
@@ -104,7 +104,7 @@ struct HubTask<E: Environment> {
     is_alone: bool,
     /// The current polling interval.
     look_interval: Duration,
-    currency: Currency,
+    currency: CatchUp,
     workers: Arc<[WorkerHandle]>,
     /// Closed once this node has caught up after its last freeze.
     making_up: Option<oneshot::Sender<()>>,
@@ -223,7 +223,7 @@ impl<E: Environment> HubTask<E> {
             self.making_up = Some(make_up(Arc::clone(&self.meta)));
         }
         let status = self.meta.status();
-        self.currency.follow(status.phase == MetaPhase::Serving, &self.meta, self.clock);
+        self.currency.follow(status.phase == RaftPhase::Serving, &self.meta, self.clock);
         let members = status.members.iter().map(|member| member.node);
         self.enforced.mark_unchanged();
         let (is_interest_known, is_interest_awaited, is_interest_coming, has_arbiter, enforced) = {
@@ -238,7 +238,7 @@ impl<E: Environment> HubTask<E> {
             )
         };
         let applied = self.meta.policy().borrow().policy.serial();
-        let facts = Facts {
+        let facts = ReadinessInputs {
             phase: status.phase,
             role: status.role,
             hears_leader: status.hears_leader,
@@ -254,7 +254,7 @@ impl<E: Environment> HubTask<E> {
         };
         let verdict = self.readiness.judge(self.clock.now(), facts);
         self.workers.iter().for_each(|worker| worker.lease.set_end(self.readiness.lease_end()));
-        let is_settled = status.phase == MetaPhase::Serving && verdict.gate == GateState::Open;
+        let is_settled = status.phase == RaftPhase::Serving && verdict.gate == GateState::Open;
         self.look_interval =
             if is_settled && !self.has_cluster { LOOK_INTERVAL_ALONE } else { LOOK_INTERVAL };
         if let GateState::Closed { reason } = &verdict.gate {
@@ -265,7 +265,7 @@ impl<E: Environment> HubTask<E> {
         lock(&self.core).set_alone(verdict.is_alone);
         if verdict.is_alone != self.is_alone && self.has_cluster {
             let keeping =
-                if verdict.is_alone { WillKeeping::CutOff } else { WillKeeping::Replicated };
+                if verdict.is_alone { WillStorage::CutOff } else { WillStorage::Replicated };
             self.meta.state().wills().set_keeping(keeping);
 
             match verdict.is_alone {
@@ -326,7 +326,7 @@ pub(super) fn fill_slice(taken: &mut usize, batch: &[ToHub]) -> Option<usize> {
 }
 
 /// Catches up to the current commit index, then closes the returned sender.
-fn make_up<E: Environment>(meta: Arc<MetaGroup<E>>) -> oneshot::Sender<()> {
+fn make_up<E: Environment>(meta: Arc<RaftGroup<E>>) -> oneshot::Sender<()> {
     let (sender, mut is_wanted) = oneshot::channel();
     spawn::<E>(async move {
         while meta.catch_up().await.is_err() && is_wanted.try_recv() == Err(TryRecvError::Empty) {}

@@ -3,14 +3,14 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use broker_core::engine::{Reach, SessionsOutcome};
-use broker_core::state::{Drops, WillKeeping};
+use broker_core::engine::{CommitLevel, SessionsOutcome};
+use broker_core::state::{Drops, WillStorage};
 use bytes::Bytes;
 use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
 use super::core::Core;
-use crate::meta::{MetaGroup, ProposeError, SessionNews, SessionsProposed};
+use crate::raft::{ProposeError, RaftGroup, SessionUpdates, SessionsProposed};
 use crate::threads::{ToWorker, WorkerId};
 use crate::{Environment, WallClock, spawn};
 use broker_process::sync::lock;
@@ -22,10 +22,10 @@ const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
 /// so slow that the hub drops peer messages.
 const LIVE_AT_ONCE: usize = 16;
 
-/// Returns the outcome of a worker's operations once they have the requested `Reach`.
+/// Returns the outcome of a worker's operations once they have the requested `CommitLevel`.
 pub(super) async fn outcome<E: Environment>(
-    meta: &MetaGroup<E>,
-    reach: Reach,
+    meta: &RaftGroup<E>,
+    reach: CommitLevel,
     proposed: impl Future<Output = Result<SessionsProposed, ProposeError>>,
 ) -> SessionsOutcome {
     let SessionsProposed { outcomes, log_index } = match proposed.await {
@@ -39,16 +39,16 @@ pub(super) async fn outcome<E: Environment>(
             };
         }
     };
-    if reach >= Reach::AppliedHere {
+    if reach >= CommitLevel::AppliedHere {
         // Boxed, because this future is large and a publish task does not need it.
         Box::pin(applied(meta, reach, log_index)).await;
     }
     SessionsOutcome::Applied(outcomes)
 }
 
-async fn applied<E: Environment>(meta: &MetaGroup<E>, reach: Reach, log_index: u64) {
+async fn applied<E: Environment>(meta: &RaftGroup<E>, reach: CommitLevel, log_index: u64) {
     match reach {
-        Reach::AppliedEverywhere => meta.applied_everywhere(log_index).await,
+        CommitLevel::AppliedEverywhere => meta.applied_everywhere(log_index).await,
         _ => meta.applied_here(log_index).await,
     }
     // A reconnecting client's "online" message must not overtake its previous will.
@@ -58,8 +58,8 @@ async fn applied<E: Environment>(meta: &MetaGroup<E>, reach: Reach, log_index: u
 /// Dispatches the effects of applied entries to the workers.
 pub(super) fn tell_workers<E: Environment>(
     core: &Mutex<Core<E>>,
-    meta: &MetaGroup<E>,
-    mut news: SessionNews,
+    meta: &RaftGroup<E>,
+    mut news: SessionUpdates,
 ) {
     meta.set_late_wills_aside(&mut news.live);
     let mut core = lock(core);
@@ -90,14 +90,14 @@ pub(super) fn tell_workers<E: Environment>(
 ///
 /// It has once a batch proposed since then is applied locally. The first batch also cleans up the
 /// attached sessions and wills of this node's previous process.
-pub(super) struct Currency {
+pub(super) struct CatchUp {
     is_wanted: bool,
     was_serving: bool,
     /// One channel per attempt, so that a late result from an earlier attempt is ignored.
     reached: watch::Receiver<bool>,
 }
 
-impl Currency {
+impl CatchUp {
     /// Tracking is disabled if `is_wanted` is false.
     pub(super) fn new(is_wanted: bool) -> Self {
         let (_, reached) = watch::channel(!is_wanted);
@@ -108,10 +108,10 @@ impl Currency {
     pub(super) fn follow<E: Environment>(
         &mut self,
         is_serving: bool,
-        meta: &MetaGroup<E>,
+        meta: &RaftGroup<E>,
         clock: E::Clock,
     ) {
-        let may_have_orphans = || meta.state().wills().keeping() != WillKeeping::StandAlone;
+        let may_have_orphans = || meta.state().wills().keeping() != WillStorage::StandAlone;
         if is_serving && !self.was_serving && (self.is_wanted || may_have_orphans()) {
             let (sender, reached) = watch::channel(!self.is_wanted);
             self.reached = reached;
@@ -134,7 +134,7 @@ impl Currency {
 }
 
 async fn announce_process<E: Environment>(
-    meta: MetaGroup<E>,
+    meta: RaftGroup<E>,
     clock: E::Clock,
     reached: watch::Sender<bool>,
 ) {

@@ -3,7 +3,7 @@
 use broker_core::claim::{Claim, FromArbiter, ToArbiter, ToPeer};
 use broker_core::forward::NUMBERS_LEVEL;
 use broker_core::interest::InterestMessage;
-use broker_core::session::{RestMessage, SessionState};
+use broker_core::session::{HandoverItem, SessionState};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub(super) const TO_PEER: u8 = FrameKind::HUB_FIRST + 4;
 /// A leading fragment of the next non-fragment frame. A session may exceed one frame.
 pub(super) const PART: u8 = FrameKind::HUB_FIRST + 5;
 
-/// A [`RestFrame`]. Sent only to nodes that support [`RESTS_LEVEL`].
+/// A [`BacklogFrame`]. Sent only to nodes that support [`RESTS_LEVEL`].
 pub(super) const REST: u8 = FrameKind::HUB_FIRST + 6;
 /// The last kind of the hub's frames.
 pub(super) const LAST: u8 = REST;
@@ -32,7 +32,7 @@ pub(super) const RESTS_LEVEL: u16 = NUMBERS_LEVEL;
 
 /// Transfers the messages that reached a node after it handed a session over.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum RestFrame {
+pub(super) enum BacklogFrame {
     /// Requests the backlog.
     Fetch {
         /// The claim that took the session over.
@@ -43,7 +43,7 @@ pub(super) enum RestFrame {
         /// The same claim.
         claim: Claim,
         /// The messages, in order.
-        messages: Vec<RestMessage>,
+        messages: Vec<HandoverItem>,
     },
 }
 
@@ -66,7 +66,7 @@ pub(super) enum PeerMessage {
     ToArbiter(ToArbiter),
     FromArbiter(FromArbiter),
     ToPeer(ToPeer<Session>),
-    Rest(RestFrame),
+    Rest(BacklogFrame),
 }
 
 impl PeerMessage {

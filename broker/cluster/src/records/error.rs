@@ -4,7 +4,7 @@ use broker_core::cluster_state::{Feature, Outcome};
 use broker_policy::EditError;
 use broker_records::Ownership;
 
-use crate::meta::ProposeError;
+use crate::raft::ProposeError;
 
 /// A failed read or edit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -3,29 +3,29 @@
 //! Layer: above the Raft group, below `$CONTROL`, the admin API and the policy files. Every change
 //! goes through this module, so all are audited.
 
-mod declared;
-mod describe;
+mod audit_diff;
+mod audit_line;
+mod audit_notes;
 mod error;
-mod line;
-mod notes;
+mod sync;
 
 use std::sync::Arc;
 
 use broker_core::cluster_state::{Command, EditId, Feature, Outcome, RecordsCommand};
 use broker_policy::{Edit, Policy, Record};
-use broker_records::audit::{AuditEntry, Note, Trail, TrailChange};
+use broker_records::audit::{AuditEntry, AuditNote, Trail, TrailChange};
 use broker_records::{Actor, CHANGE_BYTES_MAX};
 use openraft::AsyncRuntime;
 use tokio::sync::watch;
 
-pub use declared::SyncError;
-pub use describe::facts_of;
+pub use audit_diff::facts_of;
+pub use audit_line::{line_of, log};
 pub use error::RecordsError;
-pub use line::{line_of, log};
+pub use sync::SyncError;
 
-use crate::meta::{MetaGroup, PROPOSE_TIMEOUT, ProposeError, Proposed};
+use crate::raft::{PROPOSE_TIMEOUT, ProposeError, Proposed, RaftGroup};
 use crate::{Environment, Process};
-use notes::Author;
+use audit_notes::Author;
 
 /// Maximum attempts per edit.
 const ATTEMPTS_MAX: usize = 32;
@@ -33,7 +33,7 @@ const ATTEMPTS_MAX: usize = 32;
 /// A handle to the replicated records. Cheap to clone.
 #[derive(Clone)]
 pub struct Records<E: Environment = Process> {
-    meta: MetaGroup<E>,
+    meta: RaftGroup<E>,
 }
 
 /// The result of an edit.
@@ -50,7 +50,7 @@ pub struct Edited<T> {
 impl<E: Environment> Records<E> {
     /// The records of this group.
     #[must_use]
-    pub const fn new(meta: MetaGroup<E>) -> Self {
+    pub const fn new(meta: RaftGroup<E>) -> Self {
         Self { meta }
     }
 
@@ -174,7 +174,7 @@ impl<E: Environment> Records<E> {
     }
 
     /// Logs notes that cannot be stored in the audit trail.
-    fn log_only(&self, notes: Vec<Note>) {
+    fn log_only(&self, notes: Vec<AuditNote>) {
         let time_millis = self.meta.now().0;
         for note in notes {
             crate::records::log(&AuditEntry { number: 0, time_millis, note, erasures: [].into() });

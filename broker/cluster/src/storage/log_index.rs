@@ -38,14 +38,14 @@ impl SegmentReader {
 
 /// The location of an entry's frame.
 #[derive(Debug, Clone)]
-pub(super) struct EntryPlace {
+pub(super) struct EntryLocation {
     segment: Arc<SegmentReader>,
     /// In units of the frames' alignment.
     offset: u32,
     bytes: u32,
 }
 
-impl EntryPlace {
+impl EntryLocation {
     /// Reads the entry's payload.
     pub(super) fn read(&self) -> io::Result<Bytes> {
         let mut frame = vec![0; self.bytes as usize];
@@ -63,21 +63,21 @@ impl EntryPlace {
 
 /// The locations of a group's contiguous entries.
 #[derive(Debug, Default)]
-struct Places {
+struct Locations {
     first: u64,
-    places: VecDeque<EntryPlace>,
+    places: VecDeque<EntryLocation>,
 }
 
 /// The durable entries of all groups.
 #[derive(Debug, Default)]
 pub(super) struct EntryIndex {
-    groups: BTreeMap<GroupId, Places>,
+    groups: BTreeMap<GroupId, Locations>,
 }
 
 impl EntryIndex {
     /// Indexes a durable record at the given location.
     pub(super) fn take(&mut self, record: &LogRecord, segment: &Arc<SegmentReader>, offset: u64) {
-        let Places { first, places } = self.groups.entry(record.group).or_default();
+        let Locations { first, places } = self.groups.entry(record.group).or_default();
         match record.kind {
             RecordKind::Vote | RecordKind::Committed => {}
             RecordKind::Truncate => places.truncate(behind(*first, record.index)),
@@ -91,7 +91,7 @@ impl EntryIndex {
                     *first = record.index;
                 }
                 places.truncate(behind(*first, record.index));
-                places.push_back(EntryPlace {
+                places.push_back(EntryLocation {
                     segment: Arc::clone(segment),
                     offset: (offset / ALIGNMENT as u64) as u32,
                     bytes: record.frame_bytes() as u32,
@@ -101,8 +101,8 @@ impl EntryIndex {
     }
 
     /// Returns the locations of the existing entries from the start of `range`.
-    pub(super) fn places(&self, group: GroupId, range: Range<u64>) -> Vec<EntryPlace> {
-        let Some(Places { first, places }) = self.groups.get(&group) else { return Vec::new() };
+    pub(super) fn places(&self, group: GroupId, range: Range<u64>) -> Vec<EntryLocation> {
+        let Some(Locations { first, places }) = self.groups.get(&group) else { return Vec::new() };
         if range.start < *first {
             return Vec::new();
         }

@@ -297,7 +297,7 @@ fn take_frame(
 }
 
 /// The data after the last valid record.
-struct Rest {
+struct TrailingData {
     /// Up to the last byte that is not zero.
     written_bytes: u64,
     /// Whole records in it.
@@ -306,7 +306,7 @@ struct Rest {
     batches: Option<(u64, u64)>,
 }
 
-impl Rest {
+impl TrailingData {
     /// Whether a synced batch, meaning one followed by a later batch, is missing a record. `before`
     /// is the last valid record's batch. A batch that lacks only its last record is
     /// indistinguishable from a complete batch followed by a torn one.
@@ -317,14 +317,14 @@ impl Rest {
     }
 }
 
-fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> Rest {
+fn examine_rest(sequence: u64, content: &Bytes, offset: usize) -> TrailingData {
     const ZEROS: &[u8] = &[0; 4096];
     let rest = content.get(offset..).unwrap_or_default();
     // Most of a preallocated segment is zeros, which are skipped a page at a time.
     let zeros = rest.rchunks_exact(ZEROS.len()).take_while(|page| *page == ZEROS).count();
     let used = &rest[..rest.len() - zeros * ZEROS.len()];
     let written = used.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-    let mut found = Rest { written_bytes: written as u64, records: 0, batches: None };
+    let mut found = TrailingData { written_bytes: written as u64, records: 0, batches: None };
     let mut at = offset;
     while at < offset + written {
         match frame_at(sequence, content, at) {

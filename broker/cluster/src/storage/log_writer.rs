@@ -17,9 +17,9 @@ use super::log_index::EntryIndex;
 use super::log_recovery::{LogError, RecoveredGroup, RecoveryReport, recover};
 use super::record::{BODY_BYTES_MAX, GroupId, LogRecord};
 use super::segment_file::{SegmentFile, WriteError};
+use broker_process::critical;
 use broker_process::latency::Latency;
 use broker_process::sync::lock;
-use broker_process::vital;
 
 /// Maximum queued bytes. Further appends wait.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
@@ -114,7 +114,7 @@ impl LogWriter {
         let for_thread = Arc::clone(&shared);
         let thread = std::thread::Builder::new()
             .name("log-writer".to_owned())
-            .spawn(move || vital::thread("the log writer", || run(&for_thread, file, watch)))?;
+            .spawn(move || critical::thread("the log writer", || run(&for_thread, file, watch)))?;
         let handle = Handle { shared, thread: Mutex::new(Some(thread)) };
         Ok(Self { handle: Arc::new(handle) })
     }
@@ -178,7 +178,7 @@ impl LogWriter {
     /// An entry is unreadable or corrupt, possibly because of a concurrent purge.
     pub fn read_entries(&self, group: GroupId, range: Range<u64>) -> io::Result<Vec<Bytes>> {
         let places = lock(&self.handle.shared.index).places(group, range);
-        places.iter().map(super::log_index::EntryPlace::read).collect()
+        places.iter().map(super::log_index::EntryLocation::read).collect()
     }
 
     /// Watches whether disk space is so low that optional log writes should be rejected.

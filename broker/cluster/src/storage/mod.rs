@@ -23,7 +23,7 @@ mod segment_file;
 mod segments;
 mod snapshot_content;
 mod snapshot_store;
-mod unused;
+mod unused_directory;
 
 pub use data_directory::{DataDirectory, DataDirectoryError, LockHolder, count_set_aside};
 pub(crate) use free_space::into_io;
@@ -32,7 +32,7 @@ pub use log_recovery::{LogError, RecoveredGroup, RecoveryReport};
 pub use log_writer::{Completion, LogWriter, LogWriterStats};
 pub use record::{GroupId, LogRecord, RecordKind};
 pub use segments::{
-    Listed, Moment, SegmentDamaged, SegmentFiles, Segments, SpillStats, SpillStore,
+    SegmentDamaged, SegmentFiles, SegmentRef, Segments, SpillStats, SpillStore, Watermark,
 };
 pub use snapshot_content::{NewSnapshot, Replace, SnapshotContent, SnapshotError, SnapshotFile};
 pub use snapshot_store::{SnapshotStore, SnapshotWriter};

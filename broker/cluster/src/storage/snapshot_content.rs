@@ -5,10 +5,10 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use broker_core::stored::FileRange;
+use broker_core::message_store::FileRange;
 use bytes::Bytes;
 
-use super::Listed;
+use super::SegmentRef;
 use super::snapshot_store::VERSION;
 
 /// Why a snapshot can't be used.
@@ -65,7 +65,7 @@ pub struct SnapshotContent {
     range: FileRange,
     pending: Option<Arc<dyn Replace>>,
     /// The referenced segments, once attached.
-    pub segments: Arc<[Listed]>,
+    pub segments: Arc<[SegmentRef]>,
 }
 
 impl SnapshotContent {

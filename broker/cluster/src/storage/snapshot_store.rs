@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use broker_core::stored::{FileRange, ReadAt};
+use broker_core::message_store::{FileRange, ReadAt};
 use bytes::{Buf, Bytes};
 
 use super::record::GroupId;

@@ -10,19 +10,19 @@ use broker_core::feed::FeedError;
 use broker_core::state::streams::{Read, StreamOperation, StreamSpec, StreamStore};
 use broker_core::state::{Operation, OperationOutcome, ReplicatedState};
 
-use crate::meta::{MetaGroup, ProposeError, SessionsProposed};
+use crate::raft::{ProposeError, RaftGroup, SessionsProposed};
 use crate::{Environment, Process, WallClock};
 
 /// The streams of the cluster. Cheap to clone. All futures are cancel-safe.
 #[derive(Clone)]
 pub struct Streams<E: Environment = Process> {
-    meta: MetaGroup<E>,
+    meta: RaftGroup<E>,
     state: Arc<ReplicatedState>,
     clock: E::Clock,
 }
 
 impl<E: Environment> Streams<E> {
-    pub(crate) fn new(meta: MetaGroup<E>, clock: E::Clock) -> Self {
+    pub(crate) fn new(meta: RaftGroup<E>, clock: E::Clock) -> Self {
         Self { state: meta.state(), meta, clock }
     }
 

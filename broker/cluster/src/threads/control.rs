@@ -21,7 +21,7 @@ pub type UserAddresses = Vec<(String, Option<IpAddr>)>;
 /// An instruction from the control thread to a worker. Usernames are as stored in sessions; an
 /// empty one means anonymous clients.
 #[derive(Debug)]
-pub enum ControlOrder {
+pub enum ControlAction {
     /// Defers a kick of this connection until the next response.
     Spare(ConnectionId),
     /// Publishes a response.

@@ -6,7 +6,7 @@ use broker_core::types::Millis;
 
 /// The certificate of a connected client.
 #[derive(Debug)]
-pub struct ShownCertificate {
+pub struct PresentedCertificate {
     /// The connection's slot in its worker.
     pub slot: usize,
     /// The client.
@@ -28,7 +28,7 @@ pub trait WorkerView {
 }
 
 /// Client certificates, and the cursor of the next batch.
-pub type CertificateBatch = (Vec<ShownCertificate>, Option<usize>);
+pub type CertificateBatch = (Vec<PresentedCertificate>, Option<usize>);
 
 type Task = dyn FnOnce(&mut Engine, Millis, &dyn WorkerView) + Send;
 

@@ -20,13 +20,13 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use broker_config::Listener;
-use broker_core::engine::{ClaimOutcome, CommitOutcome, Reach, SessionsOutcome, SysValue};
+use broker_core::engine::{ClaimOutcome, CommitLevel, CommitOutcome, SessionsOutcome, SysValue};
 use broker_core::interest::{
     Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest,
 };
 use broker_core::memory_budget::Pressure;
 use broker_core::retained::RetainedChange;
-use broker_core::session::{RestMessage, SessionState};
+use broker_core::session::{HandoverItem, SessionState};
 use broker_core::state::{Drops, LiveMessage};
 use broker_core::types::{Claim, ClientId, ConnectionId, ProposalId};
 use broker_policy::Policy;
@@ -125,7 +125,7 @@ pub enum ToHub {
         /// The claim that took the session over.
         claim: Claim,
         /// Messages that reached the worker after the handover.
-        messages: Vec<RestMessage>,
+        messages: Vec<HandoverItem>,
     },
     /// The worker's own filters have changed; answered by [`ToWorker::InterestConfirmed`] once
     /// every other live worker and peer has them.
@@ -163,7 +163,7 @@ pub enum ToHub {
         /// In the encoding of `broker_core::state`.
         operations: Bytes,
         /// The replication stage to await before responding.
-        reach: Reach,
+        reach: CommitLevel,
     },
     /// Messages for a peer node, in the format of `broker_core::forward`.
     Forward {
@@ -217,7 +217,7 @@ pub enum ToWorker {
         /// The claim.
         claim: Claim,
         /// Messages that reached the session's previous owner.
-        messages: Vec<RestMessage>,
+        messages: Vec<HandoverItem>,
     },
     /// Subscription interest of other workers and nodes; answered by [`ToHub::InterestApplied`].
     InterestUpdate {
@@ -246,7 +246,7 @@ pub enum ToWorker {
     /// The new access policy; answered by [`ToHub::PolicyEnforced`].
     Policy(Arc<Policy>),
     /// An action resulting from a `$CONTROL` command.
-    Control(super::ControlOrder),
+    Control(super::ControlAction),
     /// The response to [`ToHub::Propose`].
     Committed {
         /// The proposal.

@@ -7,18 +7,17 @@ mod admission;
 mod clock;
 mod control;
 mod counters;
-mod gate;
 mod inspect;
 mod lease;
 mod memory;
 mod message;
+mod readiness_gate;
 
 pub use admission::{Admission, AdmissionLimits, AdmissionReading, ConnectionPermit};
 pub use clock::Clock;
-pub use control::{ControlOrder, ControlQueue, ControlRequest, UserAddresses};
+pub use control::{ControlAction, ControlQueue, ControlRequest, UserAddresses};
 pub use counters::{ListenerCounters, ListenerReading, WorkerCounters, WorkerReading};
-pub use gate::{Gate, GateHandle, GateState};
-pub use inspect::{CertificateBatch, EngineTask, ShownCertificate, WorkerView};
+pub use inspect::{CertificateBatch, EngineTask, PresentedCertificate, WorkerView};
 pub use lease::Lease;
 pub use memory::{MemoryCounters, MemoryReading};
 pub use message::{
@@ -26,3 +25,4 @@ pub use message::{
     ListenerId, MemorySocket, ToHub, ToWorker, WORKER_QUEUE_MESSAGES_MAX, WORKERS_MAX,
     WorkerHandle, WorkerId,
 };
+pub use readiness_gate::{Gate, GateHandle, GateState};

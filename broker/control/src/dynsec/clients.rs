@@ -1,6 +1,6 @@
 //! Dynamic security commands that modify clients.
 
-use broker_policy::document::fields::{objects, text};
+use broker_policy::dynsec_json::fields::{objects, text};
 use broker_policy::{Client, ClientIdPattern, Record, RecordKey};
 
 use super::Draft;

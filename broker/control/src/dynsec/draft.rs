@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_policy::document::fields::{field, priority, text};
+use broker_policy::dynsec_json::fields::{field, priority, text};
 use broker_policy::record::{ACLS_PER_ROLE_MAX, PRIORITY_UNSET};
 use broker_policy::{Acl, Client, Edit, Group, Policy, Record, RecordKey, Role, RoleAssignment};
 

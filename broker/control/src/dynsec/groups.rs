@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_policy::document::fields::{objects, priority, text};
+use broker_policy::dynsec_json::fields::{objects, priority, text};
 use broker_policy::record::PRIORITY_UNSET;
 use broker_policy::{Client, Group, GroupMembership, Record, RecordKey};
 use serde_json::{Map, Value};

@@ -1,7 +1,7 @@
 //! Read-only dynamic security commands and their JSON views, which omit password hashes.
 
-use broker_policy::document::fields::{field, flag};
-use broker_policy::document::{Assignment, DocumentForm, RoleEntry, assignments, role_entry};
+use broker_policy::dynsec_json::fields::{field, flag};
+use broker_policy::dynsec_json::{Assignment, DocumentForm, RoleEntry, assignments, role_entry};
 use broker_policy::record::{AccessKind, PRIORITY_UNSET};
 use broker_policy::{Client, ClientIdPattern, Group, Policy};
 use serde::Serialize;

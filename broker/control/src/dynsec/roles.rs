@@ -1,7 +1,7 @@
 //! Dynamic security commands that modify roles.
 
-use broker_policy::document::fields::{allows, field, flag, objects, priority, text};
-use broker_policy::placeholder::Mistake;
+use broker_policy::dynsec_json::fields::{allows, field, flag, objects, priority, text};
+use broker_policy::placeholder::PlaceholderError;
 use broker_policy::{Acl, AclType, Record, RecordKey, Role};
 use mqtt_protocol::topic::validate_filter;
 use serde_json::{Map, Value};
@@ -97,7 +97,7 @@ fn listed_acls(command: &Command) -> Result<Vec<Acl>, Failure> {
 
 fn new_acl(object: &Map<String, Value>) -> Result<Acl, Failure> {
     let acl = acl(object)?;
-    Mistake::in_acl(&acl).map_or(Ok(acl), |mistake| Err(Failure::Placeholder(mistake)))
+    PlaceholderError::in_acl(&acl).map_or(Ok(acl), |mistake| Err(Failure::Placeholder(mistake)))
 }
 
 fn acl(object: &Map<String, Value>) -> Result<Acl, Failure> {

@@ -1,7 +1,7 @@
 //! Dynamic security commands that set the default access and the anonymous group.
 
 use broker_policy::Record;
-use broker_policy::document::fields::{flag, objects, text};
+use broker_policy::dynsec_json::fields::{flag, objects, text};
 use broker_policy::record::AccessKind;
 
 use super::Draft;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Claim;
-use super::holders::{Cut, Holder, Holders, RetiredClaims, enter};
-use super::message::{Denial, FromArbiter, Holding, RequestId, ToArbiter};
+use super::holders::{Holder, Holders, ReportStart, RetiredClaims, enter};
+use super::message::{Denial, FromArbiter, ReportedClaim, RequestId, ToArbiter};
 use super::{
     RECOVERY_MILLIS_MAX, RECOVERY_REQUESTS_MAX, SETTLE_MILLIS_MAX, STEP_CLAIMS_MAX, skip_over,
 };
@@ -26,7 +26,7 @@ pub struct Arbiter {
     /// Nodes that have started a report in this term. A later report supersedes it.
     has_spoken: BTreeSet<NodeId>,
     /// Reports in progress. A node's first report supersedes nothing.
-    reporting: BTreeMap<NodeId, Option<Cut>>,
+    reporting: BTreeMap<NodeId, Option<ReportStart>>,
     recovery: Option<Recovery>,
     /// Requests that arrived during recovery, and the requests queued after them.
     waiting: VecDeque<(NodeId, RequestId, ClientId)>,
@@ -207,9 +207,9 @@ impl Arbiter {
         self.holders.retire()
     }
 
-    fn cut(&mut self, requests_below: RequestId) -> Cut {
+    fn cut(&mut self, requests_below: RequestId) -> ReportStart {
         self.round = self.round.saturating_add(1);
-        Cut { round: self.round, requests_below }
+        ReportStart { round: self.round, requests_below }
     }
 
     fn begin_report(&mut self, node: NodeId, requests_below: RequestId) {
@@ -218,7 +218,7 @@ impl Arbiter {
         self.reported.insert(node);
     }
 
-    fn enter_part(&mut self, now: Millis, node: NodeId, last: bool, held: Vec<Holding>) {
+    fn enter_part(&mut self, now: Millis, node: NodeId, last: bool, held: Vec<ReportedClaim>) {
         // If a link failure lost the start of the report, a later part cannot invalidate claims,
         // but the claims that it lists are still valid.
         for holding in held {
@@ -237,8 +237,8 @@ impl Arbiter {
     }
 
     /// Records a reported claim, or revokes it if a newer one is live.
-    fn hold(&mut self, now: Millis, node: NodeId, holding: Holding) {
-        let Holding { client_id, claim, settled } = holding;
+    fn hold(&mut self, now: Millis, node: NodeId, holding: ReportedClaim) {
+        let ReportedClaim { client_id, claim, settled } = holding;
         if !settled {
             self.await_settled(now, &client_id, claim);
         }

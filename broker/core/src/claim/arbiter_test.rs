@@ -17,7 +17,7 @@ fn client(name: &str) -> ClientId {
 }
 
 fn report(held: &[(&str, Claim, bool)]) -> ToArbiter {
-    let holding = |(id, claim, settled): &(&str, Claim, bool)| Holding {
+    let holding = |(id, claim, settled): &(&str, Claim, bool)| ReportedClaim {
         client_id: client(id),
         claim: *claim,
         settled: *settled,

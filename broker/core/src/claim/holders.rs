@@ -25,7 +25,7 @@ pub(super) struct Holder {
 
 /// The start of a report, which invalidates the node's earlier claims that it omits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Cut {
+pub(super) struct ReportStart {
     pub(super) round: u32,
     pub(super) requests_below: RequestId,
 }
@@ -60,7 +60,7 @@ impl Record {
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     records: BTreeMap<ClientId, Record>,
-    cuts: BTreeMap<NodeId, Cut>,
+    cuts: BTreeMap<NodeId, ReportStart>,
     /// The cursor of the cleanup scan.
     sweep: Option<Bound<ClientId>>,
     /// Scratch buffer.
@@ -94,7 +94,7 @@ impl Holders {
     }
 
     /// Invalidates the node's claims from before `cut`.
-    pub(super) fn outdate(&mut self, node: NodeId, cut: Cut) {
+    pub(super) fn outdate(&mut self, node: NodeId, cut: ReportStart) {
         self.cuts.insert(node, cut);
         self.sweep = Some(Bound::Unbounded);
         self.sweep();
@@ -123,7 +123,7 @@ impl Holders {
     }
 }
 
-fn counts(cuts: &BTreeMap<NodeId, Cut>, holder: &Holder) -> bool {
+fn counts(cuts: &BTreeMap<NodeId, ReportStart>, holder: &Holder) -> bool {
     let cut = cuts.get(&holder.node);
     cut.is_none_or(|cut| holder.round >= cut.round || holder.request >= cut.requests_below)
 }

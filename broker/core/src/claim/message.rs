@@ -13,7 +13,7 @@ pub struct RequestId(pub u64);
 
 /// One claim in a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holding {
+pub struct ReportedClaim {
     /// The client ID.
     pub client_id: ClientId,
     /// The claim it is held under.
@@ -36,7 +36,7 @@ pub enum ToArbiter {
         /// Grants to requests below this number are refused by the node from now on.
         requests_below: RequestId,
         /// The claims in this part.
-        held: Vec<Holding>,
+        held: Vec<ReportedClaim>,
     },
     /// Requests a client ID for a connection.
     Request {

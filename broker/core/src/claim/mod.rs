@@ -25,21 +25,21 @@ mod arbiter;
 mod holders;
 mod message;
 mod node;
-mod taking;
+mod takeover;
 
 #[cfg(test)]
 mod arbiter_test;
 #[cfg(test)]
+mod batching_test;
+#[cfg(test)]
 mod node_test;
 #[cfg(test)]
 mod property_test;
-#[cfg(test)]
-mod slices_test;
 
 pub use crate::types::Claim;
 pub use arbiter::Arbiter;
 pub use holders::RetiredClaims;
-pub use message::{Denial, FromArbiter, Holding, RequestId, ToArbiter, ToPeer};
+pub use message::{Denial, FromArbiter, ReportedClaim, RequestId, ToArbiter, ToPeer};
 pub use node::{ClaimAnswer, ConnectionPlace, NodeAction, NodeClaims, Ticket, WorkerIndex};
 
 /// Takeover timeout, in milliseconds. A holder that has not responded is treated as unreachable,

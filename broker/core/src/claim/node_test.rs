@@ -1,7 +1,7 @@
 //! Unit tests for the claim registry. Integers stand in for sessions.
 
 use super::*;
-use crate::claim::{GRANT_MILLIS_MAX, Holding};
+use crate::claim::{GRANT_MILLIS_MAX, ReportedClaim};
 use crate::types::{ClientId, ConnectionId, Millis, NodeId};
 
 const SELF: NodeId = NodeId(1);
@@ -216,7 +216,7 @@ fn after_an_election_everything_is_reported_and_asked_for_again() {
     claims.take_actions();
     claims.leader_changed(Millis(1), None);
     claims.leader_changed(Millis(2), Some((OTHER, TERM + 1)));
-    let held = vec![Holding { client_id: x(), claim: claim(1), settled: true }];
+    let held = vec![ReportedClaim { client_id: x(), claim: claim(1), settled: true }];
     let report = ToArbiter::Report {
         term: TERM + 1,
         first: true,
@@ -337,7 +337,7 @@ fn a_node_that_is_alone_grants_by_itself_and_closes_its_own_older_connection() {
     let NodeAction::ToArbiter { message: ToArbiter::Report { held, .. }, .. } = &actions[1] else {
         panic!("no report: {actions:?}")
     };
-    assert_eq!(*held, [Holding { client_id: x(), claim: alone(number), settled: true }]);
+    assert_eq!(*held, [ReportedClaim { client_id: x(), claim: alone(number), settled: true }]);
 }
 
 #[test]

@@ -11,11 +11,11 @@ use super::feature_level::{FEATURE_LEVEL_FIRST, Feature};
 use super::records::{EditId, RecordsState};
 use super::retained_store::{RetainedStore, RetainedWriter};
 use super::secret::SharedSecret;
+use crate::message_store::MessageStore;
 use crate::router::Message;
 use crate::state::{
     self, ApplyContext, BatchOrigin, Drops, LiveMessage, Ready, ReplicatedState, SessionBatch,
 };
-use crate::stored::MessageStore;
 use crate::types::NodeId;
 
 /// A side effect for the node to perform after applying a batch.

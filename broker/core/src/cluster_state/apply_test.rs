@@ -1,4 +1,4 @@
-use broker_policy::records::audit::{Note, TrailChange};
+use broker_policy::records::audit::{AuditNote, TrailChange};
 use broker_policy::records::{Actor, Opaque, Owner, Via};
 use broker_policy::{Edit, PolicyChange, Record, RecordKey, Role, Settings};
 
@@ -207,7 +207,7 @@ fn sink() -> Record {
 fn put(id: EditId, planned_on: u64, owner: Owner, record: Record) -> Command {
     let origins = [(record.key(), "here".to_owned())].into();
     let edit = Some((planned_on, Edit { origins, ..Edit::new(owner).put(record) }));
-    let notes = vec![Note::action(Actor::new(Via::AdminApi, "ann"), "did".to_owned())];
+    let notes = vec![AuditNote::action(Actor::new(Via::AdminApi, "ann"), "did".to_owned())];
     let trail = TrailChange { notes, ..TrailChange::default() };
     Command::Records(Box::new(RecordsCommand { id, time_millis: 9, edit, trail }))
 }

@@ -8,7 +8,7 @@
 mod apply;
 mod command;
 mod feature_level;
-mod plain;
+mod import_export;
 mod records;
 mod retained_journal;
 mod retained_store;
@@ -20,7 +20,7 @@ mod testing;
 pub use apply::{BatchResult, ClusterState, Effect};
 pub use command::{Command, CommandBatch, CommandError, Outcome, RetainedLimits};
 pub use feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
-pub use plain::PlainState;
+pub use import_export::PlainState;
 pub use records::{EditId, RecordsCommand};
 pub use retained_store::{RetainedRefusal, RetainedStore, RetainedTotals};
 pub use secret::{CLUSTER_SECRET_BYTES, ClusterSecret, SharedSecret};

@@ -13,7 +13,7 @@ use super::retained_journal::Journal;
 use crate::retained::{
     RetainedChange, RetainedMessage, RetainedNote, RetainedSearch, RetainedSource,
 };
-use crate::sorted::Sorted;
+use crate::sorted_list::Sorted;
 use crate::topic;
 use crate::types::Millis;
 

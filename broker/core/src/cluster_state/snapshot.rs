@@ -26,11 +26,11 @@ use super::feature_level::{FEATURE_LEVEL_FIRST, FEATURE_LEVEL_MAX, Feature};
 use super::records::RecordsState;
 use super::retained_store::{Content, Item, RetainedStore};
 use super::secret::{CLUSTER_SECRET_BYTES, ClusterSecret};
+use crate::message_store::{Block, FileRange, RangeReader, Sink, Source};
 use crate::retained::RetainedMessage;
-use crate::sorted::Sorted;
+use crate::sorted_list::Sorted;
 use crate::state::streams::AwaitRepair;
 use crate::state::{Garbage, PreparedSnapshot, ReplicatedSnapshot, ReplicatedState};
-use crate::stored::{Block, FileRange, RangeReader, Sink, Source};
 
 /// Newest version of the layout.
 const VERSION: u8 = 5;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{ClusterState, SnapshotError, StateSnapshot};
-use crate::stored::FileRange;
+use crate::message_store::FileRange;
 
 /// A snapshot as it is written.
 pub(super) fn bytes_of(snapshot: &StateSnapshot) -> Bytes {

@@ -1,8 +1,7 @@
 //! Per-connection state, and the engine's connection table. Pure.
 
-mod asked;
-mod exchange;
-mod hooked;
+mod auth_exchange;
+mod hook_state;
 mod origin;
 mod outbound_alias;
 mod output;
@@ -10,15 +9,14 @@ mod pause;
 mod pending_ack;
 mod rate_limit;
 mod topic_alias;
+mod topic_auth;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-pub(crate) use asked::Asked;
-pub use asked::TopicAnswer;
-pub(crate) use exchange::{Exchange, ExchangeStep};
-pub(crate) use hooked::{Held, Hooked};
-pub use origin::{AuthProof, ConnectionOrigin};
+pub(crate) use auth_exchange::{AuthExchange, ExchangeStep};
+pub(crate) use hook_state::{HeldDelivery, HookState};
+pub use origin::{AuthMethod, ConnectionOrigin};
 pub(crate) use outbound_alias::OutboundAliases;
 pub(crate) use output::{BufferPool, Output};
 pub(crate) use pause::{PauseReason, Pauses};
@@ -26,12 +24,14 @@ pub(crate) use pending_ack::{AckKind, PendingAck, PendingAcks};
 pub use rate_limit::RateLimit;
 pub(crate) use rate_limit::least;
 pub(crate) use topic_alias::TopicAliases;
+pub(crate) use topic_auth::TopicAuthCache;
+pub use topic_auth::TopicDecision;
 
+use crate::capture::Taps;
 use crate::codec::ReasonCode;
 use crate::router::Message;
 use crate::session::{Session, SessionSlot, Sessions};
 use crate::slots::{RollingSums, Slots};
-use crate::tap::Taps;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
 /// Index of a connection in its engine.
@@ -67,7 +67,7 @@ pub(crate) struct PendingConnect {
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(crate) username: Option<Arc<str>>,
-    pub(crate) proof: AuthProof,
+    pub(crate) proof: AuthMethod,
 }
 
 type Client<'a> = (&'a ClientId, Option<&'a Identity>);
@@ -79,12 +79,12 @@ pub(crate) struct Will {
     /// Message Expiry Interval, which starts when the will is published.
     pub(crate) message_expiry_seconds: Option<u32>,
     pub(crate) delay_seconds: u32,
-    pub(crate) keeper: Keeper,
+    pub(crate) keeper: WillOwner,
 }
 
 /// The component that publishes an in-memory session's will.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Keeper {
+pub(crate) enum WillOwner {
     /// The engine, which has the only copy.
     Engine,
     /// Undecided: the will is being replicated, and CONNACK waits.
@@ -183,9 +183,9 @@ pub(crate) struct Connection {
     /// The reason code with which to reject CONNECT.
     pub(crate) refusal: Option<ReasonCode>,
     /// `None` for a client whose CONNECT named no Authentication Method.
-    pub(crate) exchange: Option<Box<Exchange>>,
+    pub(crate) exchange: Option<Box<AuthExchange>>,
     /// `None` unless the client's identity provider authorises topics.
-    pub(crate) asked: Option<Box<Asked>>,
+    pub(crate) asked: Option<Box<TopicAuthCache>>,
     /// The bytes of messages that wait for a hook before they join `output`.
     pub(crate) held_bytes: u32,
     /// The deadline of its timer entry.
@@ -287,7 +287,7 @@ pub(crate) struct Connections {
     /// `None` without active taps. Stored here so that every engine stage can reach them.
     pub(crate) taps: Option<Box<Taps>>,
     /// `None` until the engine first has extensions. It is here for the same reason.
-    pub(crate) hooked: Option<Box<Hooked>>,
+    pub(crate) hooked: Option<Box<HookState>>,
 }
 
 /// The slot encoded in a connection ID.

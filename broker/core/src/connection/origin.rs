@@ -19,7 +19,7 @@ pub struct ConnectionOrigin {
 
 /// The method by which a client authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AuthProof {
+pub enum AuthMethod {
     /// A built-in user's password.
     Password,
     /// An enhanced authentication exchange based on the password.

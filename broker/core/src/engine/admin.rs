@@ -2,14 +2,14 @@
 
 use broker_admin_api::{DisconnectRequest, PersonRequest};
 
-use super::close::WillFate;
+use super::close::WillAction;
 use super::listener::ListenerRules as _;
 use super::publish::{CONTROL_PREFIX, expiry};
 use super::reason::Fault;
-use super::{Engine, Obstacle};
+use super::{AdmissionError, Engine};
 use crate::codec::packet::Publish;
 use crate::feed::EVENTS_PREFIX;
-use crate::person::{STEP_WORK, has_topic, is_user};
+use crate::personal_data::{STEP_WORK, has_topic, is_user};
 use crate::router::Message;
 use crate::scan::Scan;
 use crate::session::{Session, SessionSlot};
@@ -21,7 +21,7 @@ impl Engine {
     pub fn disconnect_client(&mut self, now: Millis, request: &DisconnectRequest) -> bool {
         let found = self.inspect().connection_of_client(&request.client_id);
         let Some((id, _)) = found else { return false };
-        let will = if request.drop_will { WillFate::Dropped } else { WillFate::Published };
+        let will = if request.drop_will { WillAction::Dropped } else { WillAction::Published };
         self.close(now, id, Some(Fault::Administrator), will);
         true
     }
@@ -59,17 +59,17 @@ impl Engine {
         &mut self,
         now: Millis,
         publish: &Publish<'_>,
-    ) -> Result<Message, Obstacle> {
+    ) -> Result<Message, AdmissionError> {
         let (mut publish, topic) = (*publish, publish.topic);
         let is_below = |prefix: &str| topic.starts_with(prefix.trim_end_matches('/'));
         let reserved = [CONTROL_PREFIX, SYS_PREFIX, EVENTS_PREFIX, "$share", "$delayed"];
         if reserved.into_iter().any(is_below) {
-            return Err(Obstacle::Reserved);
+            return Err(AdmissionError::Reserved);
         }
         self.inspect().check_packet(&publish, u32::MAX)?;
         let listeners = &self.config.listeners;
         if !listeners.is_empty() && !listeners.iter().any(|it| it.takes_payload(publish.payload)) {
-            return Err(Obstacle::PayloadTooLarge);
+            return Err(AdmissionError::PayloadTooLarge);
         }
         self.cap_expiry(&mut publish);
         let expires_at = match publish.retain {
@@ -112,7 +112,7 @@ impl Engine {
         self.durable.drop_will(session);
         let lives_here = session.durable.is_none() && session.given_away().is_none();
         if let Some(connection) = self.connections.of(session) {
-            self.close(now, connection.id, Some(Fault::Administrator), WillFate::Dropped);
+            self.close(now, connection.id, Some(Fault::Administrator), WillAction::Dropped);
         }
         if lives_here {
             self.end_session(now, slot);

@@ -13,9 +13,9 @@ use super::{Claim, ClaimOutcome, Engine};
 use crate::codec::ReasonCode;
 use crate::connection::{Identity, PendingConnect, Stage, slot_of};
 use crate::engine::subscribe::Waiting;
-use crate::engine::{AuthProof, Effect};
+use crate::engine::{AuthMethod, Effect};
 use crate::session::{
-    DurableView, InFlight, InboundQoS2, OnDemand, Queue, Session, SessionSlot, SessionState,
+    DurableView, InFlight, InboundQoS2, LazyBox, Queue, Session, SessionSlot, SessionState,
     Sessions, Since, Subscription,
 };
 use crate::types::{ClientId, ConnectionId, Millis};
@@ -85,7 +85,7 @@ impl Engine {
             return;
         };
         self.take_over(now, &client_id, true);
-        let identity = Identity { username: state.username.clone(), proof: AuthProof::None };
+        let identity = Identity { username: state.username.clone(), proof: AuthMethod::None };
         let slot = self.insert_session(client_id, claim, identity, Some(state), None);
         if let Some(session) = self.sessions.get_mut(slot) {
             let seconds = session.expiry_seconds;
@@ -228,15 +228,15 @@ impl Engine {
             has_unchecked_filters: false,
             connection: None,
             connected_at: Since::UNKNOWN,
-            drops: OnDemand::default(),
+            drops: LazyBox::default(),
             expiry_seconds: 0,
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
-            in_flight: OnDemand::default(),
+            in_flight: LazyBox::default(),
             in_flight_counted: 0,
-            queue: OnDemand::default(),
-            inbound_qos2: OnDemand::default(),
-            retained_cursors: OnDemand::default(),
+            queue: LazyBox::default(),
+            inbound_qos2: LazyBox::default(),
+            retained_cursors: LazyBox::default(),
             is_searching: false,
             denied: None,
             will: None,

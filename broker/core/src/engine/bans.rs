@@ -3,7 +3,7 @@
 use broker_policy::realm::name_of;
 
 use super::Engine;
-use super::close::WillFate;
+use super::close::WillAction;
 use super::reason::Fault;
 use crate::bans::Bans;
 use crate::connection::{Connection, ConnectionSlot, Identity};
@@ -44,7 +44,7 @@ impl Engine {
         self.ban_scan = self.ban_scan.advance(BATCH_BUDGET, |slot| {
             match self.ban_of(now, slot as ConnectionSlot) {
                 Some((id, fault @ Fault::Banned { is_in: true, .. })) => {
-                    self.close(now, id, Some(fault), WillFate::Dropped);
+                    self.close(now, id, Some(fault), WillAction::Dropped);
                 }
                 Some((id, fault)) => self.refuse_connect(now, id, fault),
                 None => {}

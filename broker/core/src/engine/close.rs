@@ -8,16 +8,16 @@ use super::publish::Publisher;
 use super::reason::Fault;
 use super::{Effect, Engine, Profile};
 use crate::codec::packet::{Disconnect, Packet};
-use crate::connection::{Keeper, Stage, Will, slot_of};
-use crate::engine::parts::Registry;
+use crate::connection::{Stage, Will, WillOwner, slot_of};
 use crate::engine::trace::Source;
+use crate::engine::views::Registry;
 use crate::session::{Delivery, Session, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::{ConnectionId, Millis, QoS};
 
 /// Whether the will is published on close. Spec: MQTT 5.0 section 3.1.2.5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WillFate {
+pub(super) enum WillAction {
     /// The client disconnected normally, or an administrator disconnected it.
     Dropped,
     /// The connection closed for any other reason.
@@ -33,7 +33,7 @@ impl Engine {
             self.note_lost(now, connection);
             self.outputs().tap(move |tap| tap.broken(connection));
             self.emit_disconnected(now, connection, || "tcp_closed".to_owned());
-            self.leave(now, connection, WillFate::Published);
+            self.leave(now, connection, WillAction::Published);
         }
         self.connections.remove(connection);
         self.callers.remove(&connection);
@@ -43,7 +43,7 @@ impl Engine {
     /// Closes a connection after a client error, with DISCONNECT if its MQTT version allows. Spec:
     /// MQTT 5.0 section 4.13.
     pub(super) fn fail(&mut self, now: Millis, id: ConnectionId, fault: impl Into<Fault>) {
-        self.close(now, id, Some(fault.into()), WillFate::Published);
+        self.close(now, id, Some(fault.into()), WillAction::Published);
     }
 
     /// Closes a connection from the broker's side. Does nothing if it is already closing.
@@ -52,7 +52,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         fault: Option<Fault>,
-        will: WillFate,
+        will: WillAction,
     ) {
         let Some(connection) = self.connections.get(id) else { return };
         if connection.is_closing() {
@@ -75,13 +75,13 @@ impl Engine {
     }
 
     /// Closes a live connection without sending a packet or emitting an event.
-    pub(super) fn hang_up(&mut self, now: Millis, id: ConnectionId, will: WillFate) {
+    pub(super) fn hang_up(&mut self, now: Millis, id: ConnectionId, will: WillAction) {
         self.leave(now, id, will);
         self.effects.push(Effect::Close { connection: id });
     }
 
     /// Detaches a connection from its session and moves it to `Closing`.
-    fn leave(&mut self, now: Millis, id: ConnectionId, will: WillFate) {
+    fn leave(&mut self, now: Millis, id: ConnectionId, will: WillAction) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let session = connection.session.take();
         let stage = std::mem::replace(&mut connection.stage, Stage::Closing);
@@ -107,7 +107,7 @@ impl Engine {
     }
 
     /// Marks the session as offline.
-    fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillFate) {
+    fn detach(&mut self, now: Millis, slot: SessionSlot, fate: WillAction) {
         let Some(session) = self.sessions.get_mut(slot) else { return };
         if session.durable.is_some() {
             self.part_durable(now, slot, fate);
@@ -115,7 +115,7 @@ impl Engine {
         }
         session.connection = None;
         self.durable.abandon_will(session);
-        if fate == WillFate::Dropped {
+        if fate == WillAction::Dropped {
             self.durable.drop_will(session);
         }
         if !session.is_persistent() {
@@ -233,7 +233,7 @@ impl Engine {
             return;
         }
         publish.properties.message_expiry_seconds = will.message_expiry_seconds;
-        if will.keeper == Keeper::State {
+        if will.keeper == WillOwner::State {
             // The Raft log is unavailable, and a late commit could follow a newer message.
             (publish.qos, publish.retain) = (QoS::AtMostOnce, false);
         }

@@ -1,10 +1,10 @@
 //! Sends the acknowledgements that were waiting for a Raft commit.
 
-use super::close::WillFate;
+use super::close::WillAction;
 use super::{CommitOutcome, Engine, ProposalId};
 use crate::codec::ReasonCode;
 use crate::connection::{AckKind, Connections, PendingAck, slot_of};
-use crate::engine::parts::Deliveries;
+use crate::engine::views::Deliveries;
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
@@ -24,7 +24,7 @@ impl Engine {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let failure = failure.filter(|_| connection.version.is_v5());
         if outcome == CommitOutcome::Failed && !connection.version.is_v5() {
-            self.close(now, id, None, WillFate::Published);
+            self.close(now, id, None, WillAction::Published);
             return;
         }
         if let Some(acks) = &mut connection.pending_acks {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub use broker_config::{ListenerMqtt, Profile, SharedSubscriptionStrategy};
 use broker_config::{Mqtt, Redirect, Retained, Sessions};
 
-use super::rate::ListenerRates;
+use super::rate_limit::ListenerRates;
 use super::{AutoSubscription, DelayedLimits, DurabilityRule};
 use crate::topic::Rewrite;
 use crate::types::{NodeId, QoS};

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use broker_admin_api::ClientEventKind;
 
-use super::close::WillFate;
+use super::close::WillAction;
 use super::listener::ListenerRules as _;
 use super::{Engine, EngineConfig, Profile};
 use crate::codec::packet::{ConnAck, ConnAckProperties, Packet, SITE_PROPERTY};
 use crate::codec::{ReasonCode, Sensitive, UserProperties};
 use crate::connection::{PendingConnect, slot_of};
-use crate::engine::parts::Deliveries;
+use crate::engine::views::Deliveries;
 use crate::session::SessionSlot;
 use crate::types::{ConnectionId, Millis, ProtocolVersion, QoS};
 
@@ -23,7 +23,7 @@ impl Engine {
         self.counters.connects_refused += 1;
         let reason = "the client's maximum packet size is too small for CONNACK";
         self.note(now, id, ClientEventKind::Refused, reason);
-        self.hang_up(now, id, WillFate::Dropped);
+        self.hang_up(now, id, WillAction::Dropped);
     }
 }
 

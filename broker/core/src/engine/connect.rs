@@ -7,21 +7,21 @@ use std::sync::Arc;
 use broker_admin_api::ClientEventKind;
 use broker_policy::{Policy, realm};
 
-use super::close::WillFate;
+use super::close::WillAction;
+use super::enhanced_auth::check_method;
 use super::events::Attempt;
-use super::exchange::check_method;
 use super::listener::ListenerRules as _;
 use super::publish::CONTROL_PREFIX;
 use super::reason::Fault;
 use super::{
-    AuthOutcome, AuthProof, AuthRequest, Effect, Engine, EngineConfig, ListenerMqtt, Profile,
+    AuthMethod, AuthOutcome, AuthRequest, Effect, Engine, EngineConfig, ListenerMqtt, Profile,
 };
 use crate::codec::packet::{ConnAck, Connect, Packet, Publish, PublishProperties, connect_version};
 use crate::codec::{DecodeError, ReasonCode, SubscriptionIds};
 use crate::connection::{
     Connections, Identity, OutboundAliases, PendingConnect, Stage, Will, slot_of,
 };
-use crate::hooks::{Ruling, Subject, Ticket};
+use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::router::Message;
 use crate::types::{ClientId, ConnectionId, Millis, ProtocolVersion};
 
@@ -158,7 +158,7 @@ impl Engine {
             pending.client_id = ClientId::new(name);
         }
         let client_id = pending.client_id.clone();
-        let subject = Subject::Connect(pending.clean_start, pending.keep_alive_seconds);
+        let subject = HookEvent::Connect(pending.clean_start, pending.keep_alive_seconds);
         if let Err(fault) = self.check_bans(now, connection, &client_id, Some(&identity)) {
             return self.refuse_user(now, connection, identity.username, fault);
         }
@@ -176,7 +176,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn connect_ruled(&mut self, now: Millis, id: ConnectionId, ruling: &Ruling) {
+    pub(super) fn connect_ruled(&mut self, now: Millis, id: ConnectionId, ruling: &HookResult) {
         match ruling.refusal() {
             Some((code, text)) => self.refuse_saying(now, id, code, text),
             None => self.claim_identifier(now, id),
@@ -226,7 +226,7 @@ impl Engine {
             _ => {
                 let reason = format!("invalid CONNECT packet: {error}");
                 self.note(now, id, ClientEventKind::Refused, reason);
-                self.close(now, id, None, WillFate::Dropped);
+                self.close(now, id, None, WillAction::Dropped);
             }
         }
     }
@@ -268,11 +268,11 @@ impl Engine {
         };
         let is_v5 = self.connections.version(slot_of(id)).is_v5();
         if !is_told || !is_v5 && has_no_return_code(fault.reason_code()) {
-            return self.close(now, id, None, WillFate::Dropped);
+            return self.close(now, id, None, WillAction::Dropped);
         }
         let packet = Packet::ConnAck(ConnAck::refusal(fault.reason_code()));
         self.send_end(slot_of(id), packet, &fault);
-        self.close(now, id, None, WillFate::Dropped);
+        self.close(now, id, None, WillAction::Dropped);
     }
 }
 
@@ -324,18 +324,18 @@ pub(super) fn recheck(
     let Some(username) = username else { return Ok(()) };
     let (now, before) = (current.client(username), earlier.client(username));
     let holds = match (identity.proof, now) {
-        (AuthProof::Password, now) => {
+        (AuthMethod::Password, now) => {
             now.is_some() && before.map(|before| &before.password) == now.map(|now| &now.password)
         }
-        (AuthProof::Exchange, now) => {
+        (AuthMethod::Exchange, now) => {
             now.is_some() && before.map(|before| &before.scram) == now.map(|now| &now.scram)
         }
-        (AuthProof::Certificate, Some(now)) => {
+        (AuthMethod::Certificate, Some(now)) => {
             let pinned = before.and_then(|before| before.pinned_key.as_ref());
             now.certificate && pinned.is_none_or(|key| now.pinned_key.as_ref() == Some(key))
         }
         // A guest or an external user that the policy allows.
-        (AuthProof::Certificate | AuthProof::Source | AuthProof::None, _) => true,
+        (AuthMethod::Certificate | AuthMethod::Source | AuthMethod::None, _) => true,
     };
     if holds { Ok(()) } else { Err(ReasonCode::NotAuthorized) }
 }
@@ -378,6 +378,6 @@ fn will(
             max => Some(will.properties.message_expiry_seconds.unwrap_or(max).min(max)),
         },
         delay_seconds: will.properties.delay_seconds.unwrap_or(0),
-        keeper: crate::connection::Keeper::Engine,
+        keeper: crate::connection::WillOwner::Engine,
     })))
 }

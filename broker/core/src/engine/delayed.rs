@@ -15,14 +15,14 @@ use broker_policy::{Action, Authorizer};
 use super::outgoing::seconds_left;
 use super::publish::{Publisher, expiry};
 use super::{DropReason, Engine, EngineConfig, ProposalId};
+use crate::admin_scan::DelayedKey;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::engine::trace::Source;
-use crate::person::{has_topic, is_user};
+use crate::personal_data::{has_topic, is_user};
 use crate::router::{Author, Message};
 use crate::session::SessionSlot;
 use crate::state::DelayLimits;
-use crate::survey::DelayedKey;
 use crate::types::{ClientId, Millis, QoS};
 
 const PREFIX: &str = "$delayed/";

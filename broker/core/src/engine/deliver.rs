@@ -10,11 +10,11 @@ use super::{Counters, DropReason, Effect, Engine, EngineConfig, Profile};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, ReasonCode, ReceiverProperties};
 use crate::connection::{ConnectionSlot, Outlet};
-use crate::engine::parts::{Deliveries, Outputs};
-use crate::engine::trace::Lost;
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::{Deliveries, Outputs};
 use crate::router::Target;
 use crate::session::{Delivery, QueueLimits, Resend, Session, SessionSlot, Sessions, Since};
-use crate::state::Loss;
+use crate::state::DropCause;
 use crate::types::{Millis, PacketId, QoS, SubscriptionId};
 
 pub(super) fn queue_limits(config: &EngineConfig) -> QueueLimits {
@@ -84,9 +84,9 @@ impl Engine {
             self.redispatch(now, vec![delivery]);
         } else if is_denied {
             self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, Lost::Denied));
+            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, TracedDrop::Denied));
         } else if is_refused {
-            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, Lost::Denied));
+            self.outputs().tap(|tap| tap.lost_kept(slot, &delivery.message, TracedDrop::Denied));
         } else {
             self.deliveries().start_delivery(now, slot, connection, delivery);
         }
@@ -120,7 +120,8 @@ impl Deliveries<'_> {
                 self.enqueue(now, target.session, outgoing.publish, delivery);
             } else {
                 let publish = outgoing.publish;
-                self.outputs().tap(move |tap| tap.lost(target.session, publish, Lost::Offline));
+                self.outputs()
+                    .tap(move |tap| tap.lost(target.session, publish, TracedDrop::Offline));
             }
             return;
         };
@@ -136,7 +137,12 @@ impl Deliveries<'_> {
         if qos == QoS::AtMostOnce {
             if is_behind {
                 self.drop_message(target.session, DropReason::SlowConsumer);
-                self.emit_undelivered(now, target.session, outgoing.publish, Loss::SlowConsumer);
+                self.emit_undelivered(
+                    now,
+                    target.session,
+                    outgoing.publish,
+                    DropCause::SlowConsumer,
+                );
             } else {
                 self.outputs().send_publish(now, slot, outgoing, header, ids);
             }
@@ -213,7 +219,7 @@ impl Deliveries<'_> {
             self.outputs().tap(move |tap| tap.queued(slot, publish));
         } else {
             self.drop_message(slot, DropReason::QueueFull);
-            self.emit_undelivered(now, slot, publish, Loss::QueueFull);
+            self.emit_undelivered(now, slot, publish, DropCause::QueueFull);
         }
     }
 
@@ -335,7 +341,7 @@ impl Outputs<'_> {
         let bytes_max = packet_bytes_max as usize;
         let Outgoing { publish, expires_at, .. } = *outgoing;
         let Some(mount_bytes) = mount_bytes(self.config, listener, publish.topic) else {
-            return self.unsent(slot, publish, DropReason::ReceiveDenied, Lost::Unmounted);
+            return self.unsent(slot, publish, DropReason::ReceiveDenied, TracedDrop::Unmounted);
         };
         let start = out.len();
         let is_plain = self.frames.is_first_receiver()
@@ -360,7 +366,7 @@ impl Outputs<'_> {
         }
         if out.len() == start {
             counts.too_large = counts.too_large.saturating_add(1);
-            return self.unsent(slot, publish, DropReason::TooLarge, Lost::TooLarge);
+            return self.unsent(slot, publish, DropReason::TooLarge, TracedDrop::TooLarge);
         }
         counts.sent += 1;
         self.counters.publishes_sent[usize::from(header.qos.as_u8())] += 1;
@@ -376,7 +382,7 @@ impl Outputs<'_> {
         slot: ConnectionSlot,
         publish: &Publish<'_>,
         reason: DropReason,
-        lost: Lost<'_>,
+        lost: TracedDrop<'_>,
     ) -> Sent {
         self.counters.dropped.count(reason);
         self.tap(move |tap| tap.unsent(slot, publish, lost));

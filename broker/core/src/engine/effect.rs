@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use broker_policy::{Action, Policy};
 
-use super::{InterestChange, Reach};
+use super::{CommitLevel, InterestChange};
 use crate::codec::ReasonCode;
-use crate::connection::AuthProof;
+use crate::connection::AuthMethod;
 use crate::interest::InterestSeq;
 use crate::retained::RetainedChange;
-use crate::session::{RestMessage, SessionState};
+use crate::session::{HandoverItem, SessionState};
 use crate::state::OperationOutcome;
 use crate::types::{Claim, ClientId, ConnectionId, ProposalId, ProtocolVersion};
 
@@ -144,7 +144,7 @@ pub enum Effect {
         /// The claim under which the session was handed over.
         claim: Claim,
         /// The messages received since the handover, in order.
-        messages: Vec<RestMessage>,
+        messages: Vec<HandoverItem>,
     },
     /// Advertise this engine's filter changes to the other workers and nodes. When all have
     /// acknowledged, call [`interest_confirmed`](super::Engine::interest_confirmed).
@@ -170,7 +170,7 @@ pub enum Effect {
         /// Concatenated encoded [`Operation`](crate::state::Operation)s.
         operations: Vec<u8>,
         /// The replication progress to wait for.
-        reach: Reach,
+        reach: CommitLevel,
     },
     /// Resume reading from a connection that [`receive`](super::Engine::receive) paused.
     Resume {
@@ -206,7 +206,7 @@ impl fmt::Debug for ControlMessage {
 /// Whether the driver should keep reading from a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
-pub enum Intake {
+pub enum ReadState {
     /// Keep reading.
     Open,
     /// Stop reading until [`Effect::Resume`] or [`Effect::Close`]. The input is buffered.
@@ -320,7 +320,7 @@ pub enum AuthOutcome {
         /// The authenticated user; `None` if anonymous.
         username: Option<Arc<str>>,
         /// The authentication method used.
-        proof: AuthProof,
+        proof: AuthMethod,
     },
     /// Authentication failed with this Connect Reason Code.
     Refused {

@@ -13,7 +13,8 @@ use super::subscribe::Waiting;
 use super::{Claim, Effect, Engine, EngineConfig};
 use crate::connection::Stage;
 use crate::session::{
-    Delivery, RestMessage, RetainedProgress, SessionSlot, SessionState, Sessions, SubscriptionState,
+    Delivery, HandoverItem, RetainedProgress, SessionSlot, SessionState, Sessions,
+    SubscriptionState,
 };
 use crate::types::{ClientId, Millis, QoS};
 
@@ -21,15 +22,15 @@ use crate::types::{ClientId, Millis, QoS};
 const REST_MILLIS_MAX: u64 = 10_000;
 
 /// A session's slot, and the serial number that detects slot reuse.
-type Whose = (SessionSlot, u32);
+type SessionRef = (SessionSlot, u32);
 
 /// Handovers in progress, and the message counter used to deduplicate during them.
 #[derive(Debug)]
 pub(super) struct Handovers {
     /// The stubs of sessions handed to other engines, by claim.
-    given: HashMap<Claim, Whose>,
+    given: HashMap<Claim, SessionRef>,
     /// Received sessions that still await their remaining messages, by claim.
-    fetching: HashMap<Claim, Whose>,
+    fetching: HashMap<Claim, SessionRef>,
     last_number: u64,
 }
 
@@ -153,15 +154,15 @@ impl Engine {
         let messages =
             self.registry().remove_session(slot).map(|session| session.queue.into_inner());
         let deliveries = messages.into_iter().flat_map(|queue| queue.into_deliveries());
-        let messages = deliveries.map(|delivery| RestMessage::Delivery {
+        let messages = deliveries.map(|delivery| HandoverItem::Delivery {
             number: delivery.number,
             delivery: delivery.into_state(),
         });
-        let messages = messages.chain(progress.map(RestMessage::Retained)).collect();
+        let messages = messages.chain(progress.map(HandoverItem::Retained)).collect();
         self.hand_out_rest(now, claim, messages);
     }
 
-    fn hand_out_rest(&mut self, now: Millis, claim: Claim, messages: Vec<RestMessage>) {
+    fn hand_out_rest(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
         self.handovers.given.remove(&claim);
         if self.handovers.fetching.contains_key(&claim) {
             return self.rest_fetched(now, claim, messages);
@@ -204,14 +205,14 @@ impl Engine {
     }
 
     /// Completes [`Effect::FetchRest`]. Pass no messages if the old engine is gone.
-    pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Vec<RestMessage>) {
+    pub fn rest_fetched(&mut self, now: Millis, claim: Claim, messages: Vec<HandoverItem>) {
         let (mut rest, mut progress) = (Vec::new(), RetainedProgress::default());
         for message in messages {
             match message {
-                RestMessage::Delivery { number, delivery } => {
+                HandoverItem::Delivery { number, delivery } => {
                     rest.push(Delivery { number, ..Delivery::from_state(delivery) });
                 }
-                RestMessage::Retained(unfinished) => progress = *unfinished,
+                HandoverItem::Retained(unfinished) => progress = *unfinished,
             }
         }
         self.join_rest(now, claim, rest, progress);

@@ -30,11 +30,10 @@
 
 mod ack;
 mod admin;
-mod asked;
 mod assigned_id;
 mod attach;
+mod backpressure;
 mod bans;
-mod callers;
 mod close;
 mod commit;
 mod config;
@@ -45,31 +44,30 @@ mod delayed;
 mod deliver;
 mod durable;
 mod effect;
+mod enhanced_auth;
 mod events;
-mod exchange;
+mod external_acl;
 mod forwarding;
 mod frames;
-mod gate;
 mod handover;
 mod hooks;
+mod http_callers;
 mod inspector;
 mod listener;
-mod moves;
-mod newcomers;
 mod outgoing;
 mod output;
-mod parts;
 mod policy;
-mod pressure;
 mod publish;
 mod random;
-mod rate;
+mod rate_limit;
 mod reason;
+mod rebalance;
 mod receive;
 mod redirect;
 mod redispatch;
-mod refused;
+mod rejection_log;
 mod retained;
+mod retained_catch_up;
 mod shared;
 mod streams;
 mod subscribe;
@@ -80,6 +78,8 @@ mod timeout;
 mod timers;
 mod topics;
 mod trace;
+mod validation;
+mod views;
 
 #[cfg(test)]
 mod tests;
@@ -89,26 +89,26 @@ use std::sync::Arc;
 
 use broker_policy::Policy;
 
-pub use callers::{Caller, REPEATED, Terms};
 pub use config::*;
 pub(crate) use counters::DropReason;
 pub use counters::{Counters, Dropped, Limits};
 pub use delayed::DelayedLimits;
-pub use durable::Reach;
+pub use durable::CommitLevel;
 use effect::ProposalIds;
 pub use effect::*;
 pub use events::LOOP_GUARD_PROPERTY;
 pub(crate) use events::failure_event;
 pub use forwarding::FORWARD_BATCH_BYTES_MAX;
-pub use inspector::{Admission, Inspector, Obstacle};
-pub use moves::MoveStep;
-pub use rate::ListenerRates;
+pub use http_callers::{HttpCaller, PublishOptions, REPEATED};
+pub use inspector::{Admission, AdmissionError, Inspector};
+pub use rate_limit::ListenerRates;
+pub use rebalance::RebalanceStep;
 pub use sys::SysValue;
-pub use timeline::Applicant;
+pub use timeline::RejectedClient;
 pub use topics::AutoSubscription;
 
 use crate::connection::Connections;
-pub use crate::connection::{AuthProof, ConnectionOrigin, RateLimit, TopicAnswer};
+pub use crate::connection::{AuthMethod, ConnectionOrigin, RateLimit, TopicDecision};
 use crate::interest::{Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest};
 use crate::retained::RetainedSource;
 pub use crate::router::{AcknowledgeWhen, DurabilityRule};
@@ -123,17 +123,17 @@ pub struct Engine {
     policy: Arc<Policy>,
     retained: Arc<dyn RetainedSource>,
     connections: Connections,
-    callers: callers::Callers,
+    callers: http_callers::Callers,
     sessions: Sessions,
     router: Router,
-    gating: gate::Gating,
+    gating: validation::ValidationState,
     timers: timers::Timers,
     searches: retained::Searches,
     frames: frames::Frames,
     forwards: forwarding::Forwards,
     delayed: delayed::Delayed,
     handovers: handover::Handovers,
-    newcomers: newcomers::Newcomers,
+    newcomers: retained_catch_up::RetainedCatchUp,
     /// Responses deferred until peers confirm a subscription interest change.
     waiting: BTreeMap<(InterestSeq, u64), subscribe::Waiting>,
     waiting_count: u64,
@@ -146,7 +146,7 @@ pub struct Engine {
     random: random::Random,
     /// Rate limits shared by a listener's clients, indexed by listener.
     listener_limits: Vec<Option<Box<RateLimit>>>,
-    pressure: pressure::PressureState,
+    pressure: backpressure::PressureState,
     /// Sessions that still need a check against the latest policy.
     unchecked: policy::Unchecked,
     bans: crate::bans::Bans,
@@ -185,8 +185,8 @@ impl Engine {
         let router = Router::new(config.seed, here).with_durability(rules);
         Self {
             random: random::Random::new(config.seed),
-            listener_limits: rate::listener_limits(&config.listener_rates),
-            pressure: pressure::PressureState::default(),
+            listener_limits: rate_limit::listener_limits(&config.listener_rates),
+            pressure: backpressure::PressureState::default(),
             unchecked: policy::Unchecked::new(),
             bans: crate::bans::Bans::of(&policy),
             ban_scan: Scan::default(),
@@ -195,7 +195,7 @@ impl Engine {
             drain_reference: None,
             move_scan: Scan::default(),
             handovers: handover::Handovers::new(&config),
-            newcomers: newcomers::Newcomers::default(),
+            newcomers: retained_catch_up::RetainedCatchUp::default(),
             config,
             policy,
             retained,
@@ -203,7 +203,7 @@ impl Engine {
             callers: HashMap::default(),
             sessions: Sessions::default(),
             router,
-            gating: gate::Gating::default(),
+            gating: validation::ValidationState::default(),
             timers: timers::Timers::default(),
             searches: retained::Searches::default(),
             frames: frames::Frames::default(),

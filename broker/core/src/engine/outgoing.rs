@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::durable::ForState;
+use super::durable::DurableRecipients;
 use crate::codec::packet::Publish;
 use crate::router::Message;
 pub(super) use crate::router::seconds_left;
@@ -21,14 +21,14 @@ pub(super) struct Outgoing<'a> {
     /// Allocated when the first session needs to store the message.
     kept: Option<Arc<Message>>,
     /// The recipients that the replicated state delivers to.
-    pub(super) for_state: ForState,
+    pub(super) for_state: DurableRecipients,
     /// Whether a delivery hook applies.
-    pub(super) exit: Exit,
+    pub(super) exit: HookStage,
 }
 
 /// Whether a message passes a hook on its way to a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Exit {
+pub(super) enum HookStage {
     /// Not yet determined from the topic.
     Unknown,
     /// The route has no hook. The message still waits behind held ones.
@@ -39,7 +39,7 @@ pub(super) enum Exit {
 
 impl<'a> Outgoing<'a> {
     pub(super) const fn new(publish: &'a Publish<'a>, expires_at: Millis) -> Self {
-        let for_state = ForState::NONE;
+        let for_state = DurableRecipients::NONE;
         Self {
             publish,
             expires_at,
@@ -47,7 +47,7 @@ impl<'a> Outgoing<'a> {
             number: 0,
             kept: None,
             for_state,
-            exit: Exit::Unknown,
+            exit: HookStage::Unknown,
         }
     }
 

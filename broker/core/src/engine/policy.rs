@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use broker_policy::Policy;
-use broker_policy::outside::LoginEnd;
+use broker_policy::external_user::LoginEnd;
 
 use super::Engine;
-use super::close::WillFate;
+use super::close::WillAction;
 use super::connect::recheck;
 use super::reason::Fault;
 use crate::codec::ReasonCode;
@@ -29,13 +29,14 @@ impl Engine {
             return self.refuse_connect(now, connection, ReasonCode::ServerUnavailable);
         }
         // The will uses the login's permissions, so it is dropped if those may be revoked.
-        let will = if end == LoginEnd::Expired { WillFate::Published } else { WillFate::Dropped };
+        let will =
+            if end == LoginEnd::Expired { WillAction::Published } else { WillAction::Dropped };
         self.close(now, connection, Some(Fault::Login(end)), will);
     }
 
     /// Disconnects a client with a revoked certificate (0x98), and drops its will.
     pub fn end_revoked(&mut self, now: Millis, connection: ConnectionId) {
-        self.close(now, connection, Some(Fault::Revoked), WillFate::Dropped);
+        self.close(now, connection, Some(Fault::Revoked), WillAction::Dropped);
     }
 
     /// Applies a new policy and rechecks the affected sessions.
@@ -161,6 +162,6 @@ impl Engine {
 
     fn expel(&mut self, now: Millis, id: ConnectionId) {
         let fault = Some(ReasonCode::AdministrativeAction.into());
-        self.close(now, id, fault, WillFate::Dropped);
+        self.close(now, id, fault, WillAction::Dropped);
     }
 }

@@ -6,13 +6,13 @@
 use std::borrow::Cow;
 
 use broker_admin_api::BanKind;
-use broker_policy::outside::LoginEnd;
+use broker_policy::external_user::LoginEnd;
 
 use super::{EngineConfig, Profile};
 use crate::codec::packet::{Packet, SubAck, UnsubAck};
 use crate::codec::{DecodeError, PacketType, ReasonCode};
 use crate::connection::ConnectionSlot;
-use crate::engine::parts::Outputs;
+use crate::engine::views::Outputs;
 
 /// Why the broker closes a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,9 +4,9 @@
 //! [blocked](Interrupt::Blocked) stays at the front of that buffer, so packets take effect in
 //! order.
 
-use super::close::WillFate;
+use super::close::WillAction;
 use super::reason::{self, Fault};
-use super::{Engine, EngineConfig, Intake, Profile};
+use super::{Engine, EngineConfig, Profile, ReadState};
 use crate::codec::packet::{Disconnect, Packet};
 use crate::codec::{DecodeLimits, Decoded, Decoder, ReasonCode, Sender, decode};
 use crate::connection::{Connection, ExchangeStep, PauseReason, Stage, slot_of};
@@ -36,10 +36,10 @@ impl<F: Into<Fault>> From<F> for Interrupt {
 
 impl Engine {
     /// Processes bytes from a client, and buffers a trailing partial packet.
-    pub fn receive(&mut self, now: Millis, connection: ConnectionId, bytes: &[u8]) -> Intake {
-        let Some(state) = self.connections.get_mut(connection) else { return Intake::Open };
+    pub fn receive(&mut self, now: Millis, connection: ConnectionId, bytes: &[u8]) -> ReadState {
+        let Some(state) = self.connections.get_mut(connection) else { return ReadState::Open };
         if state.is_closing() {
-            return Intake::Open;
+            return ReadState::Open;
         }
         state.last_received = now;
         self.counters.bytes_received += bytes.len() as u64;
@@ -54,8 +54,8 @@ impl Engine {
             self.process_buffered(now, connection);
         }
         match self.connections.get(connection) {
-            Some(state) if state.is_paused && !state.is_closing() => Intake::Paused,
-            _ => Intake::Open,
+            Some(state) if state.is_paused && !state.is_closing() => ReadState::Paused,
+            _ => ReadState::Open,
         }
     }
 
@@ -224,7 +224,7 @@ impl Engine {
             session.expiry_seconds = seconds.min(self.config.sessions.expiry_max_seconds);
         }
         let is_normal = disconnect.reason_code == ReasonCode::Success;
-        let will = if is_normal { WillFate::Dropped } else { WillFate::Published };
+        let will = if is_normal { WillAction::Dropped } else { WillAction::Published };
         self.note_goodbye(now, id, disconnect.reason_code);
         self.emit_disconnected(now, id, || "normal".to_owned());
         self.hang_up(now, id, will);

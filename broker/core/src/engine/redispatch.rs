@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::outgoing::Outgoing;
 use super::{DropReason, Engine};
-use crate::engine::parts::{Deliveries, Registry};
-use crate::engine::trace::Lost;
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::{Deliveries, Registry};
 use crate::session::{Delivery, SessionSlot};
 use crate::topic::is_shared;
 use crate::types::Millis;
@@ -39,7 +39,7 @@ impl Engine {
             let (Some(publish), Some(key)) = (message.publish(), share) else { continue };
             if message.expires_at() <= now {
                 self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.lost(None, &publish, Lost::EXPIRED));
+                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::EXPIRED));
                 continue;
             }
             let mut route = self.router.take_route(publish.topic, &self.sessions);
@@ -54,7 +54,7 @@ impl Engine {
                 self.counters.shared_redispatched += 1;
             } else {
                 self.counters.dropped.count(DropReason::NoSharedMember);
-                self.outputs().tap(|tap| tap.lost(None, &publish, Lost::NoMember(&key)));
+                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::NoMember(&key)));
             }
             self.durable.propose_left(&message, &outgoing.for_state);
             self.router.put_route(route);

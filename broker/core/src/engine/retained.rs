@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use broker_policy::Action;
 
-use super::durable::Wait;
+use super::durable::Completion;
 use super::publish::expiry;
 use super::{Effect, Engine};
 use crate::codec::packet::Publish;
-use crate::engine::parts::{Deliveries, Outputs, Proposals};
-use crate::engine::trace::Lost;
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::{Deliveries, Outputs, Proposals};
 use crate::retained::{RetainedChange, RetainedMessage, RetainedSearch, payload_digest};
 use crate::router::{Author, Message};
-use crate::session::{Delivery, OnDemand, RetainedCursor, SessionSlot, Since};
+use crate::session::{Delivery, LazyBox, RetainedCursor, SessionSlot, Since};
 use crate::types::{Millis, ProposalId, QoS};
 
 /// Maximum topics scanned per call for one session.
@@ -95,7 +95,7 @@ impl Engine {
                     return;
                 }
             } else if session.retained_cursors.is_empty() {
-                session.retained_cursors = OnDemand::default();
+                session.retained_cursors = LazyBox::default();
             }
             if *budget == 0 {
                 self.search_later(now, slot);
@@ -143,7 +143,13 @@ impl Engine {
                     && let Some(qos @ (QoS::AtLeastOnce | QoS::ExactlyOnce)) =
                         self.deliveries().receives_retained(slot, &cursor, message)
                 {
-                    self.proposals().queue_retained(slot, message, qos, &cursor, Wait::Nothing);
+                    self.proposals().queue_retained(
+                        slot,
+                        message,
+                        qos,
+                        &cursor,
+                        Completion::Nothing,
+                    );
                 }
                 ControlFlow::Continue(())
             });
@@ -263,7 +269,7 @@ impl Deliveries<'_> {
         let session = self.sessions.get(slot)?;
         if !session.authorizer.allows(Action::Receive, message.topic()) {
             self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.lost_kept(slot, message, Lost::Denied));
+            self.outputs().tap(|tap| tap.lost_kept(slot, message, TracedDrop::Denied));
             return None;
         }
         if let Some(new) = &session.new_subscriptions

@@ -14,9 +14,9 @@ use crate::codec::packet::{
 };
 use crate::codec::{ReasonCode, UserProperties};
 use crate::connection::slot_of;
-use crate::engine::parts::{Deliveries, Outputs, Registry};
 use crate::engine::receive::Handled;
-use crate::hooks::Subject;
+use crate::engine::views::{Deliveries, Outputs, Registry};
+use crate::hooks::HookEvent;
 use crate::router::Subscriber;
 use crate::session::{RetainedCursor, SessionSlot, Sessions, Subscription};
 use crate::topic::{TopicFilter, is_shared};
@@ -72,7 +72,7 @@ impl Engine {
         let mut rulings = Vec::new();
         if self.connections.wants(|hooks| hooks.subscribe) {
             let filters = subscribe.filters.iter();
-            let subjects = filters.map(|one| Subject::Subscribe(one.filter, one.options.qos));
+            let subjects = filters.map(|one| HookEvent::Subscribe(one.filter, one.options.qos));
             rulings = self.rule_filters(now, slot_of(id), subjects)?;
         }
         let asked = match self.connections.get(id).is_some_and(|it| it.asked.is_some()) {
@@ -222,7 +222,7 @@ impl Engine {
         };
         let mut rulings = Vec::new();
         if self.connections.wants(|hooks| hooks.unsubscribe) {
-            let subjects = unsubscribe.filters.iter().map(Subject::Unsubscribe);
+            let subjects = unsubscribe.filters.iter().map(HookEvent::Unsubscribe);
             rulings = self.rule_filters(now, slot_of(id), subjects)?;
             self.connections.explain(slot_of(id), unsubscribe.packet_id, &rulings);
         }

@@ -1,9 +1,9 @@
 //! Session takeover: a new connection claims a client ID that this engine holds.
 
-use super::close::WillFate;
+use super::close::WillAction;
 use super::{Engine, Profile};
 use crate::codec::ReasonCode;
-use crate::engine::parts::Registry;
+use crate::engine::views::Registry;
 use crate::session::{Delivery, Session, SessionSlot, SessionState, SubscriptionState};
 use crate::types::{ClientId, Millis};
 
@@ -50,7 +50,7 @@ impl Engine {
             && let Some(connection) = self.connections.at(connection)
         {
             let (id, reason_code) = (connection.id, ReasonCode::SessionTakenOver);
-            self.close(now, id, Some(reason_code.into()), WillFate::Published);
+            self.close(now, id, Some(reason_code.into()), WillAction::Published);
         }
         // A non-persistent session was removed with its connection.
         let slot = self.sessions.slot_of(client_id.as_str())?;

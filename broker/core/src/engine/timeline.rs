@@ -15,7 +15,7 @@ use crate::types::{ConnectionId, Millis};
 
 /// The known details of a rejected client.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Applicant<'a> {
+pub struct RejectedClient<'a> {
     /// The source address.
     pub address: Option<SocketAddr>,
     /// Its Client Identifier.
@@ -39,7 +39,12 @@ impl Engine {
     /// Adds a rejection to the timeline. The driver calls it for its own rejections and for each
     /// [`Effect::Refused`](super::Effect::Refused), as only it knows which usernames may be
     /// secrets.
-    pub fn note_refused(&mut self, now: Millis, who: Applicant<'_>, reason: Cow<'static, str>) {
+    pub fn note_refused(
+        &mut self,
+        now: Millis,
+        who: RejectedClient<'_>,
+        reason: Cow<'static, str>,
+    ) {
         let kept =
             |name: Option<&str>| name.filter(|name| !name.is_empty()).map(cut).map(Arc::from);
         let reason = if reason.contains(' ') { reason } else { in_words(&reason).into() };

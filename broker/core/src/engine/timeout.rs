@@ -3,7 +3,7 @@
 use broker_admin_api::ClientEventKind;
 
 use super::Engine;
-use super::close::WillFate;
+use super::close::WillAction;
 use super::timers::TimerKey;
 use crate::codec::ReasonCode;
 use crate::connection::{PauseReason, Stage};
@@ -83,7 +83,7 @@ impl Engine {
             Stage::Closing => {}
             Stage::AwaitConnect => {
                 self.note(now, id, ClientEventKind::Refused, "CONNECT timed out");
-                self.close(now, id, None, WillFate::Dropped);
+                self.close(now, id, None, WillAction::Dropped);
             }
             Stage::Authenticating(_)
             | Stage::Claiming(_)

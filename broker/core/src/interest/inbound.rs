@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use super::known::Known;
+use super::peer_filters::PeerFilters;
 use crate::interest::{InterestChange, SharedMembers};
 use crate::types::{Millis, NodeId};
 
@@ -19,7 +19,7 @@ struct Peer {
     /// Highest epoch seen.
     epoch: u64,
     stage: Stage,
-    known: Known,
+    known: PeerFilters,
     /// Whether the peer has completed a snapshot since it last timed out.
     has_told: bool,
     /// When the filters expire, unless the peer sends a message first.
@@ -39,7 +39,7 @@ enum Stage {
 
 /// The result of processing a peer's message.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum PeerUpdate {
     /// These changes bring the tables to the peer's state `seq`.
     Changed { seq: u64, changes: Vec<InterestChange> },
     /// These changes are a part of the set, and more will come.
@@ -62,7 +62,12 @@ pub(super) struct SnapshotPart {
 
 impl Inbound {
     /// Applies a snapshot part. The last part also scans the first `slice` filters for stale ones.
-    pub(super) fn snapshot(&mut self, node: NodeId, part: SnapshotPart, slice: usize) -> Heard {
+    pub(super) fn snapshot(
+        &mut self,
+        node: NodeId,
+        part: SnapshotPart,
+        slice: usize,
+    ) -> PeerUpdate {
         let SnapshotPart { epoch, seq, first, last, mut changes } = part;
         let peer = self.peers.entry(node).or_default();
         if first && epoch > peer.epoch {
@@ -70,19 +75,22 @@ impl Inbound {
             peer.known.begin_round();
         }
         if epoch != peer.epoch {
-            return Heard::Nothing;
+            return PeerUpdate::Nothing;
         }
-        let Stage::Parts(parts) = peer.stage else { return Heard::Missed };
+        let Stage::Parts(parts) = peer.stage else { return PeerUpdate::Missed };
         peer.gone_at = None;
         changes.retain(|change| peer.known.apply(change));
         if !last {
             peer.stage = Stage::Parts(parts + 1);
-            return Heard::Part { changes };
+            return PeerUpdate::Part { changes };
         }
         (peer.stage, peer.has_told) = (Stage::Complete(seq), true);
         let ended = peer.known.end_round();
         let removed = peer.known.sweep(slice);
-        Heard::Changed { seq, changes: removed.into_iter().chain(ended).chain(changes).collect() }
+        PeerUpdate::Changed {
+            seq,
+            changes: removed.into_iter().chain(ended).chain(changes).collect(),
+        }
     }
 
     pub(super) fn delta(
@@ -91,17 +99,17 @@ impl Inbound {
         epoch: u64,
         seq: u64,
         mut changes: Vec<InterestChange>,
-    ) -> Heard {
-        let Some(peer) = self.peers.get_mut(&node) else { return Heard::Missed };
+    ) -> PeerUpdate {
+        let Some(peer) = self.peers.get_mut(&node) else { return PeerUpdate::Missed };
         if epoch < peer.epoch {
-            return Heard::Nothing;
+            return PeerUpdate::Nothing;
         }
         if epoch > peer.epoch || Some(peer.stage) != seq.checked_sub(1).map(Stage::Complete) {
-            return Heard::Missed;
+            return PeerUpdate::Missed;
         }
         peer.stage = Stage::Complete(seq);
         changes.retain(|change| peer.known.apply(change));
-        Heard::Changed { seq, changes }
+        PeerUpdate::Changed { seq, changes }
     }
 
     /// Starts the grace period of a disconnected peer.

@@ -25,26 +25,26 @@ mod destination;
 mod gossip;
 mod groups;
 mod inbound;
-mod known;
 mod message;
 mod outbound;
+mod peer_filters;
+mod snapshot_sender;
 mod table;
-mod telling;
 mod worker_updates;
 
+#[cfg(test)]
+mod batching_test;
 #[cfg(test)]
 mod gossip_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
-mod property_world;
-#[cfg(test)]
-mod slices_test;
+mod test_model;
 
 pub use change::*;
 pub use gossip::{InterestAction, InterestGossip};
 pub use message::InterestMessage;
-pub use table::{FilterTable, Wanting};
+pub use table::{FilterTable, Interested};
 
 /// Longest wait for a peer's acknowledgement, in milliseconds.
 pub const ACKNOWLEDGE_MILLIS_MAX: u64 = 1_000;

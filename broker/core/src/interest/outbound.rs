@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::groups::NodeGroups;
 use super::message::InterestMessage;
-use super::telling::{Set, Telling};
+use super::snapshot_sender::{Set, SnapshotSender};
 use super::{MESSAGE_BYTES_SOFT_MAX, SLICE_FILTERS_MAX};
 use crate::claim::WorkerIndex;
 use crate::interest::{InterestChange, SharedMembers};
@@ -58,7 +58,7 @@ struct Peer {
     /// Whether the peer acknowledges each snapshot part.
     is_paced: bool,
     /// Present until the snapshot and its buffered changes are sent.
-    telling: Option<Telling>,
+    telling: Option<SnapshotSender>,
 }
 
 impl Set for Outbound {
@@ -138,14 +138,14 @@ impl Outbound {
         if let Some(peer) = self.peers.get_mut(&node) {
             self.last_epoch += 1;
             (peer.epoch, peer.acknowledged) = (self.last_epoch, None);
-            peer.telling = Some(Telling::new(peer.epoch, self.seq, peer.is_paced));
+            peer.telling = Some(SnapshotSender::new(peer.epoch, self.seq, peer.is_paced));
         }
         self.tell_more(node)
     }
 
     /// The peers that are ready for more of their snapshot.
     pub(super) fn untold(&self) -> impl Iterator<Item = NodeId> {
-        let is_ready = |peer: &Peer| peer.telling.as_ref().is_some_and(Telling::may_go_on);
+        let is_ready = |peer: &Peer| peer.telling.as_ref().is_some_and(SnapshotSender::may_go_on);
         self.peers.iter().filter(move |(_, peer)| is_ready(peer)).map(|(node, _)| *node)
     }
 

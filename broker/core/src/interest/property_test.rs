@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::property_world::{FILTERS, NODES, WORKERS, Wanted, World};
+use super::test_model::{FILTERS, NODES, WORKERS, Wanted, World};
 use crate::interest::SharedMembers;
 use crate::types::NodeId;
 

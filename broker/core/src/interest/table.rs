@@ -11,14 +11,14 @@ use crate::topic::FilterTrie;
 
 /// Bit sets of the destinations interested in a filter or topic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Wanting {
+pub struct Interested {
     /// Destinations for QoS 0 messages.
     pub all: u64,
     /// The subset that also needs QoS 1 and 2.
     pub above_qos0: u64,
 }
 
-type Filters = Arc<FilterTrie<Wanting>>;
+type Filters = Arc<FilterTrie<Interested>>;
 
 /// One worker's reference to the filters. It is `None` only while the writer holds its lock.
 #[repr(align(128))]
@@ -52,8 +52,8 @@ impl FilterTable {
 
     /// The destinations interested in a topic, possibly including the calling `worker`.
     #[must_use]
-    pub fn wanting(&self, worker: u8, topic: &str) -> Wanting {
-        let mut found = Wanting::default();
+    pub fn wanting(&self, worker: u8, topic: &str) -> Interested {
+        let mut found = Interested::default();
         let reader = self.readers.get(usize::from(worker)).unwrap_or(&self.readers[0]);
         if let Some(filters) = &*reader.lock() {
             filters.for_each_match(topic, |wanting| {
@@ -99,8 +99,8 @@ impl fmt::Debug for FilterTable {
     }
 }
 
-fn add(filters: &mut FilterTrie<Wanting>, to: Destination, filter: &str, is_above_qos0: bool) {
-    let wanting = filters.get_or_insert_with(filter, Wanting::default);
+fn add(filters: &mut FilterTrie<Interested>, to: Destination, filter: &str, is_above_qos0: bool) {
+    let wanting = filters.get_or_insert_with(filter, Interested::default);
     wanting.all |= to.bit();
     match is_above_qos0 {
         true => wanting.above_qos0 |= to.bit(),
@@ -108,7 +108,7 @@ fn add(filters: &mut FilterTrie<Wanting>, to: Destination, filter: &str, is_abov
     }
 }
 
-fn remove(filters: &mut FilterTrie<Wanting>, to: Destination, filter: &str) {
+fn remove(filters: &mut FilterTrie<Interested>, to: Destination, filter: &str) {
     let Some(wanting) = filters.get_mut(filter).first_mut() else { return };
     wanting.all &= !to.bit();
     wanting.above_qos0 &= wanting.all;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::codec::packet::SubscriptionOptions;
 use crate::interest::InterestSeq;
 use crate::session::SessionSlot;
-use crate::sorted::Sorted;
+use crate::sorted_list::Sorted;
 use crate::types::{QoS, SubscriptionId};
 
 /// A session's Subscription as the router keeps it.

@@ -27,7 +27,7 @@ pub use message::{Author, Message};
 pub(crate) use message::{FRAME_LIMITS, decode_at_rest, encode_at_rest, seconds_left};
 pub(crate) use route::{OwnMessages, Route, RouteChecks, Target, merge};
 pub(crate) use route_cache::hash_topic;
-pub(crate) use shared::{GroupIndex, MemberHolder, MemberPlace, Turn};
+pub(crate) use shared::{GroupIndex, MemberHolder, MemberPlace, PickState};
 pub(crate) use shared_route::{Presence, SharedRoute};
 
 use changes::Changes;
@@ -36,8 +36,8 @@ use route_cache::RouteCache;
 use shared::{Groups, RemoteMembers};
 
 use crate::interest::{
-    Destination, FilterTable, InterestChange, InterestSeq, RemoteInterest, SLICE_FILTERS_MAX,
-    SharedMembers, Wanting,
+    Destination, FilterTable, InterestChange, InterestSeq, Interested, RemoteInterest,
+    SLICE_FILTERS_MAX, SharedMembers,
 };
 use crate::session::{SessionSlot, Sessions};
 use crate::topic::{FilterTrie, is_shared};
@@ -200,7 +200,7 @@ impl Router {
     }
 
     /// A group's member selection state.
-    pub(crate) fn turn(&mut self, group: GroupIndex) -> Option<&mut Turn> {
+    pub(crate) fn turn(&mut self, group: GroupIndex) -> Option<&mut PickState> {
         self.groups.turn(group)
     }
 
@@ -260,9 +260,9 @@ impl Router {
     }
 
     /// The remote destinations for a topic, and whether a local session may match it.
-    fn look_up(&self, topic: &str) -> (Wanting, bool) {
-        let Some(table) = &self.table else { return (Wanting::default(), true) };
-        let Wanting { all, above_qos0 } = table.wanting(self.here.worker, topic);
+    fn look_up(&self, topic: &str) -> (Interested, bool) {
+        let Some(table) = &self.table else { return (Interested::default(), true) };
+        let Interested { all, above_qos0 } = table.wanting(self.here.worker, topic);
         let own = Destination::new(self.here.worker).filter(|_| table.holds_workers());
         let own = own.map_or(0, Destination::bit);
         // Once all changes are confirmed, the table has the local filters too: one lookup suffices.
@@ -270,7 +270,7 @@ impl Router {
         let is_in_table = own != 0 && changes.is_empty() && issued == confirmed;
         let others = |bits: u64| (bits & !own) | self.unknown;
         (
-            Wanting { all: others(all), above_qos0: others(above_qos0) },
+            Interested { all: others(all), above_qos0: others(above_qos0) },
             !is_in_table || all & own != 0,
         )
     }

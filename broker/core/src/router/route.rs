@@ -4,11 +4,11 @@ use broker_policy::Action;
 
 use super::entry::Subscriber;
 use super::shared_route::SharedRoute;
-use crate::gate::Checks;
 use crate::session::{Session, SessionSlot, Sessions};
 use crate::state::DurableRoute;
 use crate::topic::matches;
 use crate::types::{QoS, SubscriptionId};
+use crate::validation::Checks;
 
 /// Whether a session receives its own messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

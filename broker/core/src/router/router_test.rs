@@ -8,9 +8,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::codec::packet::SubscriptionOptions;
-use crate::connection::AuthProof;
+use crate::connection::AuthMethod;
 use crate::connection::Identity;
-use crate::session::{OnDemand, Session, Since};
+use crate::session::{LazyBox, Session, Since};
 use crate::topic::matches;
 use crate::types::{Claim, ClientId, Millis, QoS, SubscriptionId};
 
@@ -29,17 +29,17 @@ pub(super) fn sessions(count: usize) -> Sessions {
             client_id,
             serial: sessions.next_serial(),
             claim: Claim::default(),
-            identity: Identity { username, proof: AuthProof::None },
+            identity: Identity { username, proof: AuthMethod::None },
             connection: None,
             connected_at: Since::UNKNOWN,
-            drops: OnDemand::default(),
+            drops: LazyBox::default(),
             expiry_seconds: 0,
             expires_at: Millis::NEVER,
             subscriptions: Default::default(),
-            in_flight: OnDemand::default(),
-            queue: OnDemand::default(),
-            inbound_qos2: OnDemand::default(),
-            retained_cursors: OnDemand::default(),
+            in_flight: LazyBox::default(),
+            queue: LazyBox::default(),
+            inbound_qos2: LazyBox::default(),
+            retained_cursors: LazyBox::default(),
             is_searching: false,
             denied: None,
             in_flight_counted: 0,

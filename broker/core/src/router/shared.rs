@@ -35,7 +35,7 @@ pub(crate) struct RemoteMembers {
 
 /// Member selection state, carried from one message to the next.
 #[derive(Debug, Default)]
-pub(crate) struct Turn {
+pub(crate) struct PickState {
     /// Counts choices.
     pub(crate) next: u32,
     /// The location of the sticky member.
@@ -70,7 +70,7 @@ pub(super) struct Group {
     seq: InterestSeq,
     /// Whether that change has yet to be emitted.
     is_untold: bool,
-    turn: Turn,
+    turn: PickState,
 }
 
 impl Group {
@@ -143,7 +143,7 @@ impl Groups {
         self.by_key.get(key).and_then(|index| self.get(*index))
     }
 
-    pub(super) fn turn(&mut self, index: GroupIndex) -> Option<&mut Turn> {
+    pub(super) fn turn(&mut self, index: GroupIndex) -> Option<&mut PickState> {
         self.groups.get_mut(index as usize).map(|group| &mut group.turn)
     }
 
@@ -275,7 +275,7 @@ impl Groups {
             remote: Vec::new(),
             seq: InterestSeq(0),
             is_untold: false,
-            turn: Turn::default(),
+            turn: PickState::default(),
         }) as GroupIndex;
         self.by_filter.insert(parsed.filter(), index);
         self.by_key.insert(key, index);

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use super::delivery::Delivery;
-use super::on_demand::Unwritten;
+use super::lazy_box::Unwritten;
 use super::state::InFlightState;
 use super::{ReaderTag, Since};
 use crate::types::{PacketId, QoS};

@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use super::on_demand::Unwritten;
+use super::lazy_box::Unwritten;
 use crate::types::PacketId;
 
 /// Packet Identifiers between PUBREC and PUBCOMP, in arrival order.

@@ -2,7 +2,7 @@
 
 use broker_admin_api::{ClientDetail, ClientDrops, QueuedMessage, SubscriptionDetail};
 
-use super::on_demand::Unwritten;
+use super::lazy_box::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::router::Message;
 use crate::types::{Millis, QoS};

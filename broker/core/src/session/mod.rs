@@ -11,8 +11,8 @@ mod handover;
 mod in_flight;
 mod inbound;
 pub(crate) mod inspect;
+mod lazy_box;
 mod new_subscriptions;
-mod on_demand;
 mod queue;
 mod reader_tag;
 mod state;
@@ -35,17 +35,17 @@ pub(crate) use handover::Handover;
 pub(crate) use in_flight::{AckError, InFlight, Resend};
 pub(crate) use inbound::InboundQoS2;
 pub(crate) use inspect::Since;
+pub(crate) use lazy_box::LazyBox;
 pub(crate) use new_subscriptions::NewSubscriptions;
-pub(crate) use on_demand::OnDemand;
 pub(crate) use queue::{Queue, QueueLimits};
 pub(crate) use reader_tag::ReaderTag;
 pub use state::{
-    DeliveryState, InFlightState, RestMessage, RetainedProgress, SessionState, SubscriptionState,
+    DeliveryState, HandoverItem, InFlightState, RetainedProgress, SessionState, SubscriptionState,
 };
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use table::Sessions;
 
-use self::on_demand::Unwritten;
+use self::lazy_box::Unwritten;
 use crate::codec::packet::SubscriptionOptions;
 use crate::connection::{ConnectionSlot, Identity, Will};
 use crate::topic::{TopicFilter, matches};
@@ -95,19 +95,19 @@ pub(crate) struct Session {
     /// When its client connected last.
     pub(crate) connected_at: Since,
     /// Messages dropped by this engine since then. The connection counts oversized ones.
-    pub(crate) drops: OnDemand<ClientDrops>,
+    pub(crate) drops: LazyBox<ClientDrops>,
     /// Session Expiry Interval in seconds; `u32::MAX` for never.
     pub(crate) expiry_seconds: u32,
     /// The expiry time; `NEVER` while the client is connected.
     pub(crate) expires_at: Millis,
     pub(crate) subscriptions: Subscriptions<Subscription>,
-    pub(crate) in_flight: OnDemand<InFlight>,
+    pub(crate) in_flight: LazyBox<InFlight>,
     /// The in-flight bytes already included in the engine's total.
     pub(crate) in_flight_counted: u64,
-    pub(crate) queue: OnDemand<Queue>,
-    pub(crate) inbound_qos2: OnDemand<InboundQoS2>,
+    pub(crate) queue: LazyBox<Queue>,
+    pub(crate) inbound_qos2: LazyBox<InboundQoS2>,
     /// At most one for each Subscription.
-    pub(crate) retained_cursors: OnDemand<VecDeque<RetainedCursor>>,
+    pub(crate) retained_cursors: LazyBox<VecDeque<RetainedCursor>>,
     /// Whether its retained message search continues in a later event-loop iteration.
     pub(crate) is_searching: bool,
     /// A checksum of the last ACL denial reported for the client.

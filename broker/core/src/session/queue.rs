@@ -3,7 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 
 use super::delivery::Delivery;
-use super::on_demand::Unwritten;
+use super::lazy_box::Unwritten;
 use super::state::DeliveryState;
 
 /// A session's waiting messages, oldest first. Overflow: the newest is refused.

@@ -94,7 +94,7 @@ pub struct DeliveryState {
 
 /// Follow-up data that a session's previous engine sends to its new one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum RestMessage {
+pub enum HandoverItem {
     /// A message that reached the previous engine during the move.
     Delivery {
         /// Its number, or 0. The new engine drops its own copy with the same number.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use broker_policy::Renewal;
+use broker_policy::Reauthorization;
 
 use super::by_client_id::ByClientId;
 use super::{ByUser, Session, SessionSlot, UserHash};
@@ -63,7 +63,7 @@ impl Sessions {
     }
 
     /// The sessions affected by a policy change.
-    pub(crate) fn concerned_by(&self, renewal: &Renewal<'_>) -> Vec<SessionSlot> {
+    pub(crate) fn concerned_by(&self, renewal: &Reauthorization<'_>) -> Vec<SessionSlot> {
         let Some(users) = renewal.only_users().map(UserHash::all) else {
             return self.iter().map(|(slot, _)| slot).collect();
         };

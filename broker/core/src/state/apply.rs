@@ -2,13 +2,13 @@
 
 use std::sync::MutexGuard;
 
-use super::control::{Control, Proposer};
+use super::bookkeeping::{Bookkeeping, Proposer};
 use super::publish::Receivers;
+use super::sessions::detach::DisconnectOptions;
 use super::sessions::index::Place;
 use super::sessions::is_membership;
-use super::sessions::leave::Farewell;
 use super::sessions::record::SessionRecord;
-use super::work::MESSAGE;
+use super::work_budget::MESSAGE;
 use super::{
     ALL_SHARDS, ApplyContext, BatchOrigin, GroupForm, Operation, OperationOutcome, Pick, Ready,
     ReplicatedState, SessionBatch, SessionBatchResult, SessionLimits, SessionRef, shard_of,
@@ -26,7 +26,7 @@ impl ReplicatedState {
         batch: &SessionBatch,
         context: ApplyContext<'a>,
     ) -> SessionBatchResult {
-        let mut applying = Applying::new(self, batch.origin, batch.now, batch.limits, context);
+        let mut applying = Applier::new(self, batch.origin, batch.now, batch.limits, context);
         if let Some(outcomes) = applying.begin(&batch.operations) {
             return SessionBatchResult { outcomes, ..applying.applied };
         }
@@ -49,9 +49,9 @@ impl ReplicatedState {
 }
 
 /// A batch that is being applied.
-pub(super) struct Applying<'a> {
+pub(super) struct Applier<'a> {
     pub(super) store: &'a ReplicatedState,
-    pub(super) control: MutexGuard<'a, Control>,
+    pub(super) control: MutexGuard<'a, Bookkeeping>,
     pub(super) origin: BatchOrigin,
     pub(super) now: Millis,
     pub(super) limits: SessionLimits,
@@ -61,7 +61,7 @@ pub(super) struct Applying<'a> {
     pub(super) knows_coverage: bool,
 }
 
-impl<'a> Applying<'a> {
+impl<'a> Applier<'a> {
     fn new(
         store: &'a ReplicatedState,
         origin: BatchOrigin,
@@ -136,11 +136,19 @@ impl<'a> Applying<'a> {
         match operation {
             Operation::Attach(asked) => self.attach(asked, None),
             Operation::AttachClaimed { claim, attach } => self.attach(attach, Some(claim)),
-            Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => {
-                self.detach(session, sent_to, Farewell { is_will_dropped, expiry_seconds }, &[])
-            }
+            Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds } => self.detach(
+                session,
+                sent_to,
+                DisconnectOptions { is_will_dropped, expiry_seconds },
+                &[],
+            ),
             Operation::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live } => {
-                self.detach(session, sent_to, Farewell { is_will_dropped, expiry_seconds }, &live)
+                self.detach(
+                    session,
+                    sent_to,
+                    DisconnectOptions { is_will_dropped, expiry_seconds },
+                    &live,
+                )
             }
             Operation::Discard { client_id } => self.discard(client_id, None),
             Operation::DiscardClaimed { claim, client_id } => self.discard(client_id, Some(claim)),
@@ -209,7 +217,7 @@ impl<'a> Applying<'a> {
         &mut self,
         session: SessionRef<'_>,
         sent_to: u64,
-        farewell: Farewell,
+        farewell: DisconnectOptions,
         live: &[&str],
     ) -> OperationOutcome {
         self.end_if_doomed(session.client_id);

@@ -313,7 +313,7 @@ fn time_is_the_proposers() {
 fn sessions_whose_clients_are_away_are_counted_with_their_subscriptions() {
     let mut machine = Machine::new();
     let away = |machine: &Machine| {
-        let AwayTotals { sessions, subscriptions, shared_subscriptions } =
+        let OfflineTotals { sessions, subscriptions, shared_subscriptions } =
             machine.store.totals().away;
         (sessions, subscriptions, shared_subscriptions)
     };

@@ -1,20 +1,20 @@
 //! Timed work, driven by the proposer's clock: broadcasts, bulk cleanups, delayed wills and
 //! messages, session expiry and stream retention.
 
-use super::sessions::leave::take_will;
+use super::sessions::detach::take_will;
 use super::sessions::record::SPAN_MAX;
-use super::{Applying, Loss, OperationOutcome, SHARDS};
+use super::{Applier, DropCause, OperationOutcome, SHARDS};
 use crate::cluster_state::Feature;
 use crate::types::Millis;
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(super) fn expire(&mut self, sessions_max: u32) -> OperationOutcome {
         self.store.streams().trim(self.now);
         let has_both = !self.control.broadcasts.is_empty() && !self.control.sweeps.is_empty();
         let share = self.store.slice() / (1 + u64::from(has_both));
         self.spread(share);
         self.sweep(share);
-        self.control.keys.expire(self.now, super::keys::REMOVED_BY_EXPIRE);
+        self.control.keys.expire(self.now, super::idempotency::REMOVED_BY_EXPIRE);
         let end = match self.store.has_feature(Feature::Sweeps) {
             true => self.control.work.total + self.store.slice() / 2,
             false => u64::MAX,
@@ -42,7 +42,7 @@ impl Applying<'_> {
                             .take(SPAN_MAX)
                             .filter(|entry| entry.share().is_none());
                         let messages = own.filter_map(|entry| entry.message());
-                        self.applied.note_undelivered(now, record, messages, Loss::Expired);
+                        self.applied.note_undelivered(now, record, messages, DropCause::Expired);
                     }
                 });
                 if let Some(will) = will {

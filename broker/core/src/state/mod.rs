@@ -12,18 +12,18 @@
 //!
 //! The other modules span these parts. `cluster_state` adds the records and the retained messages.
 
-mod applied;
 mod apply;
+mod apply_result;
 mod batch;
+mod bookkeeping;
 mod consumer_groups;
-mod control;
 mod delayed;
 mod expire;
 pub mod feeds;
-mod form;
-mod keys;
+mod idempotency;
+mod message_format;
 mod operation;
-mod person;
+mod personal_data;
 mod publish;
 mod sessions;
 mod snapshot;
@@ -31,44 +31,44 @@ mod store;
 pub mod streams;
 mod undelivered;
 mod wills;
-mod work;
+mod work_budget;
 
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
 mod testing;
 
-pub use applied::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
-use apply::Applying;
+use apply::Applier;
+pub use apply_result::{ApplyContext, Drops, LiveAudience, LiveMessage, Ready, SessionBatchResult};
 pub use batch::{BatchOrigin, OperationOutcome, SessionBatch, SessionLimits};
-pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY};
+pub use bookkeeping::{OfflineTotals, SessionTotals};
 pub use consumer_groups::{
-    GroupStatus, LeaseEnd, MemberId, Position, ReaderState, ReadingOperation, Report, Scan,
+    ConsumerOperation, GroupStatus, LeaseEnd, MemberId, Position, ReaderState, Report, Scan,
     Selection,
 };
-pub use control::{AwayTotals, SessionTotals};
-pub use delayed::validation::Unjudged;
-pub use form::{MessageForm, WillForm};
-pub use keys::{IdempotencyKey, KeyOutcome, KeyedForm};
+pub(crate) use consumer_groups::{GROUP_LIMITS, Job, SUPPLY};
+pub use delayed::validation::Unvalidated;
+pub use idempotency::{IdempotencyKey, KeyOutcome, KeyedForm};
+pub use message_format::{MessageForm, WillForm};
 pub use operation::{
     AttachForm, DelayForm, DelayLimits, GroupForm, Operation, Pick, PublisherForm, SessionRef,
     StampedForm,
 };
-pub use person::QueueSearch;
-pub use sessions::ages::{OldestQueued, QueueAges};
+pub use personal_data::QueueSearch;
+pub use sessions::admin_scan::ShardTotals;
 pub use sessions::broadcast::SESSIONS_AT_ONCE;
 pub use sessions::index::{DurableGroup, DurableRoute};
 pub(crate) use sessions::inspect::StoredQueue;
+pub use sessions::queue_age::{OldestQueued, QueueAges};
 pub use sessions::record::Outbound;
-pub use sessions::survey::ShardTotals;
 pub use sessions::{SessionStore, SessionView};
 pub(crate) use snapshot::PreparedSnapshot;
 pub use snapshot::{PlainSession, ReplicatedSnapshot};
 pub use store::ReplicatedState;
 pub(crate) use store::lock;
-pub use undelivered::{Loss, UNDELIVERED_TOPIC, Undelivered};
-pub use wills::{KeepForm, WillKeeping, WillOperation, WillStore};
-pub use work::{Aftermath, Garbage};
+pub use undelivered::{DropCause, UNDELIVERED_TOPIC, Undelivered};
+pub use wills::{KeepForm, WillOperation, WillStorage, WillStore};
+pub use work_budget::{DeferredWork, Garbage};
 
 use crate::types::ClientId;
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::form::{MessageForm, WillForm};
+use super::message_format::{MessageForm, WillForm};
 #[cfg(doc)]
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
@@ -316,7 +316,7 @@ pub enum Operation<'a> {
     /// Applies the validation result of a will or delayed message. The outcome is `Stale` if it is
     /// no longer pending. Requires [`Feature::Verdicts`].
     Judged {
-        /// The number from [`super::Unjudged`].
+        /// The number from [`super::Unvalidated`].
         number: u64,
         /// Whether to publish it unchanged.
         is_passed: bool,
@@ -331,7 +331,7 @@ pub enum Operation<'a> {
     /// A stream operation. Requires [`Feature::Streams`].
     Stream(#[serde(borrow)] crate::state::streams::StreamOperation<'a>),
     /// An operation on stream readers or consumer groups. Requires [`Feature::Streams`].
-    Reading(#[serde(borrow)] super::ReadingOperation<'a>),
+    Reading(#[serde(borrow)] super::ConsumerOperation<'a>),
 }
 
 /// A QoS 1 or 2 message that is committed atomically to sessions and feeds.

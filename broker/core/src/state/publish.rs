@@ -4,22 +4,22 @@ use std::sync::Arc;
 
 use broker_policy::Action;
 
-use super::apply::{Applying, next_of};
-use super::delayed::Held;
+use super::apply::{Applier, next_of};
+use super::delayed::DelayedEntry;
 use super::sessions::entry::Entry;
 use super::sessions::group::{MEMBERS_ASKED_MAX, Member};
 use super::sessions::record::StoredWill;
 use super::sessions::shard::{Incoming, KeepCount};
-use super::work::MESSAGE;
+use super::work_budget::MESSAGE;
 use super::{
     BatchOrigin, DurableRoute, GroupForm, LiveAudience, LiveMessage, MessageForm, OperationOutcome,
     PublisherForm, SessionKey, SessionRef, StampedForm,
 };
 use crate::cluster_state::Feature;
 use crate::feed::{EVENTS_PREFIX, Stamp};
+use crate::message_store::StoredMessage;
 use crate::retained::RetainedChange;
 use crate::router::{Author, Message};
-use crate::stored::StoredMessage;
 use crate::topic::SYS_PREFIX;
 use crate::types::{ClientId, Millis, QoS, SubscriptionId};
 
@@ -48,7 +48,7 @@ pub(super) struct Receivers<'a> {
     pub(super) served: Option<&'a [&'a str]>,
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(super) fn publish_stamped(&mut self, form: StampedForm<'_>) -> OperationOutcome {
         let StampedForm { publisher, shards, groups, served, is_retained, stamp, message } = form;
         let receivers = Receivers { shards, groups, served: served.as_deref() };
@@ -364,7 +364,11 @@ impl Applying<'_> {
         }
         let Ok(message) = Message::new(&publish, expires_at) else { return };
         if self.needs_verdict(publish.topic) {
-            return self.await_verdict(Held { message: Arc::new(message), client_id, username });
+            return self.await_verdict(DelayedEntry {
+                message: Arc::new(message),
+                client_id,
+                username,
+            });
         }
         self.publish_as(&client_id, username.as_deref(), message, true);
     }

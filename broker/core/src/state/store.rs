@@ -4,17 +4,17 @@
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::bookkeeping::{Bookkeeping, SessionTotals};
 use super::consumer_groups::ConsumerStore;
-use super::control::{Control, SessionTotals};
-use super::delayed::coverage::Coverage;
+use super::delayed::validated_topics::ValidatedTopics;
 use super::feeds::FeedStore;
 use super::sessions::index::Place;
 use super::sessions::record::SessionRecord;
 use super::streams::StreamStore;
 use super::{SessionKey, SessionLimits, SessionStore, WillStore, shard_of};
 use crate::cluster_state::Feature;
+use crate::message_store::{Cache, MessageStore};
 use crate::session::Since;
-use crate::stored::{Cache, MessageStore};
 use crate::types::{Millis, NodeId};
 
 /// This node's copy of the replicated state. Each part has its own type.
@@ -28,8 +28,8 @@ pub struct ReplicatedState {
     /// A copy of the totals after the last batch, so that publishers need not wait for the lock.
     queued_messages: AtomicU64,
     queued_bytes: AtomicU64,
-    control: Mutex<Control>,
-    pub(super) coverage: Mutex<Coverage>,
+    control: Mutex<Bookkeeping>,
+    pub(super) coverage: Mutex<ValidatedTopics>,
     pub(super) sessions: SessionStore,
     pub(super) wills: WillStore,
     pub(super) consumers: ConsumerStore,
@@ -205,7 +205,7 @@ impl ReplicatedState {
         self.queued_bytes.load(Ordering::Relaxed)
     }
 
-    pub(super) fn publish_totals(&self, control: &Control) {
+    pub(super) fn publish_totals(&self, control: &Bookkeeping) {
         self.queued_messages.store(control.totals.messages, Ordering::Relaxed);
         self.queued_bytes.store(control.totals.bytes, Ordering::Relaxed);
     }
@@ -234,12 +234,12 @@ impl ReplicatedState {
         processes
     }
 
-    pub(super) fn control(&self) -> MutexGuard<'_, Control> {
+    pub(super) fn control(&self) -> MutexGuard<'_, Bookkeeping> {
         lock(&self.control)
     }
 
     /// Adds a session that has no Subscriptions.
-    pub(super) fn insert(&self, control: &mut Control, record: Arc<SessionRecord>) {
+    pub(super) fn insert(&self, control: &mut Bookkeeping, record: Arc<SessionRecord>) {
         control.enter(&record);
         self.sessions.shard(record.client_id.as_str()).insert(record);
     }
@@ -247,7 +247,7 @@ impl ReplicatedState {
     /// Removes a session and all state derived from it.
     pub(super) fn remove(
         &self,
-        control: &mut Control,
+        control: &mut Bookkeeping,
         client_id: &str,
     ) -> Option<Arc<SessionRecord>> {
         let number = shard_of(client_id);

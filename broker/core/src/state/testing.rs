@@ -7,10 +7,10 @@ use broker_policy::Policy;
 use super::*;
 use crate::cluster_state::FEATURE_LEVEL_MAX;
 use crate::codec::packet::{Publish, PublishProperties, SubscriptionOptions};
+use crate::message_store::{FileRange, Sink, Source};
 use crate::retained::RetainedChange;
 use crate::router::Message;
 use crate::session::SubscriptionState;
-use crate::stored::{FileRange, Sink, Source};
 use crate::types::{Millis, NodeId, PacketId, QoS};
 
 pub(super) struct Machine {

@@ -4,9 +4,9 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
-use super::applied::{Drops, SessionBatchResult};
+use super::apply_result::{Drops, SessionBatchResult};
 use super::sessions::record::SessionRecord;
-use crate::stored::StoredMessage;
+use crate::message_store::StoredMessage;
 use crate::types::{ClientId, Millis};
 
 /// The topic of these events.
@@ -16,7 +16,7 @@ const UNDELIVERED_MAX: usize = 10_000;
 
 /// Why a delivery was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Loss {
+pub enum DropCause {
     /// Its queue is full.
     QueueFull,
     /// The message has QoS 0, and the client does not keep up.
@@ -32,7 +32,7 @@ pub struct Undelivered {
     pub(crate) client_id: ClientId,
     pub(crate) username: Option<Arc<str>>,
     pub(crate) message: StoredMessage,
-    pub(crate) loss: Loss,
+    pub(crate) loss: DropCause,
 }
 
 impl Drops {
@@ -50,7 +50,7 @@ impl SessionBatchResult {
         at: Millis,
         record: &SessionRecord,
         messages: impl IntoIterator<Item = impl Borrow<StoredMessage>>,
-        loss: Loss,
+        loss: DropCause,
     ) {
         if self.lists_undelivered {
             self.drops.list(messages.into_iter().map(|message| {

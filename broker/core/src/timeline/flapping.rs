@@ -17,13 +17,13 @@ const ADDRESSES_MAX: usize = 8;
 
 /// One client's reconnection statistics. Exchanged between brokers as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Restless {
+pub struct FlapStats {
     client: FlappingClient,
     /// The time of the client's last reason; 0 if there is none.
     reason_at_ms: u64,
 }
 
-impl Restless {
+impl FlapStats {
     /// `None` for an entry without a Client Identifier.
     #[must_use]
     pub fn of(entry: &Entry) -> Option<Self> {
@@ -77,8 +77,8 @@ impl Restless {
 }
 
 /// The flapping clients, from all brokers' statistics.
-pub fn flapping(all: impl IntoIterator<Item = Restless>) -> FlappingList {
-    let sums = Restless::summed(all).into_iter();
+pub fn flapping(all: impl IntoIterator<Item = FlapStats>) -> FlappingList {
+    let sums = FlapStats::summed(all).into_iter();
     let mut clients = sums.take_while(|sum| sum.attempts() >= ATTEMPTS_MIN).map(|sum| sum.client);
     let listed = clients.by_ref().take(LISTED_MAX).collect();
     FlappingList { clients: listed, more: clients.next().is_some() }

@@ -16,7 +16,7 @@ use foldhash::fast::FixedState;
 
 pub(crate) use entry::shared;
 pub use entry::{Entry, Position, cut};
-pub use flapping::{FLAPPING_WINDOW_SECONDS, Restless, flapping};
+pub use flapping::{FLAPPING_WINDOW_SECONDS, FlapStats, flapping};
 
 /// The capacities of the main and overflow rings. Each entry has 136 bytes.
 const ENTRIES_MAX: [usize; 2] = [16_384, 8_192];
@@ -34,7 +34,7 @@ const PORTION: usize = 1_024;
 
 /// A page of timeline entries.
 #[derive(Debug)]
-pub struct Portion {
+pub struct TimelinePage {
     /// The entries, in no order.
     pub entries: Vec<Entry>,
     /// The cursor of the next page; `None` after the last.
@@ -137,7 +137,7 @@ impl Timeline {
     }
 
     /// The page at cursor `from`. The first cursor is 0.
-    pub(crate) fn portion(&self, from: u64) -> Portion {
+    pub(crate) fn portion(&self, from: u64) -> TimelinePage {
         let (start, number) = split(from);
         let ring = &self.rings[number];
         let skipped = start.saturating_sub(ring.first) as usize;
@@ -146,7 +146,7 @@ impl Timeline {
             false => (number == 0).then_some(label(0, 1)),
         };
         let entries = ring.entries.iter().skip(skipped).take(PORTION).cloned().collect();
-        Portion { entries, next, lost_until_ms: self.lost_until_ms }
+        TimelinePage { entries, next, lost_until_ms: self.lost_until_ms }
     }
 
     /// Erases a user's events.

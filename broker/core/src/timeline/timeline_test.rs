@@ -81,7 +81,7 @@ fn of_two_devices_that_take_turns_each_follows_the_other() {
 
 #[test]
 fn a_client_flaps_by_its_attempts_on_all_brokers() {
-    let part = |entries: &[Entry]| Restless::summed(entries.iter().filter_map(Restless::of));
+    let part = |entries: &[Entry]| FlapStats::summed(entries.iter().filter_map(FlapStats::of));
     let thrice = Entry { count: 3, ..entry(5, Connected, "pump", 1) };
     let one = part(&[thrice, Entry { count: 4, ..entry(5, Connected, "calm", 3) }]);
     let other = part(&[entry(3, Refused, "pump", 2), entry(9, Connected, "pump", 2)]);

@@ -12,7 +12,7 @@ use futures::future::{FutureExt as _, OptionFuture};
 use tokio::time::{sleep, timeout};
 
 use crate::link::{Dialler, Link};
-use crate::relay::{Broken, Relay};
+use crate::relay::{LinkError, Relay};
 use crate::{Bridge, Report};
 
 /// How long a graceful disconnect waits for outstanding acknowledgements.
@@ -132,7 +132,7 @@ impl<'a, M: FeedMember> Runner<'a, M> {
         &mut self,
         link: &mut Link,
         is_done: fn(&Self) -> bool,
-    ) -> Result<Result<(), Broken>, FeedError> {
+    ) -> Result<Result<(), LinkError>, FeedError> {
         let (connection, clock) = (&mut link.connection, self.bridge.now);
         loop {
             let now = clock();

@@ -2,6 +2,7 @@
 
 pub mod failure;
 pub mod files;
+pub mod http_client;
 #[cfg(feature = "mysql")]
 pub mod mysql;
 pub mod net;
@@ -11,11 +12,10 @@ pub mod postgresql;
 #[cfg(feature = "redis")]
 pub mod redis_servers;
 pub mod tls;
-pub mod web;
 
 pub use failure::Failure;
 pub use files::{optional_secret, secret};
+pub use http_client::Endpoint;
 pub use net::{Login, SocketTask, Stream, address_of, connect, host_and_port, within};
 pub use pool::{Pool, Protocol};
 pub use tls::{client_config, client_config_with};
-pub use web::Endpoint;

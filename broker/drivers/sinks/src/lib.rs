@@ -5,7 +5,7 @@
 //!
 //! Within a driver, `Failure::Source` maps to [`Fault::Unavailable`] and `Failure::User` to
 //! [`Fault::Setup`]. Both block the queue, so message content must not cause them. A response that
-//! a driver cannot classify is returned as [`Doubt`], which the caller resolves by probing.
+//! a driver cannot classify is returned as [`AmbiguousError`], which the caller resolves by probing.
 
 // A build without some drivers leaves parts of the shared code unused.
 #![cfg_attr(
@@ -25,14 +25,14 @@ macro_rules! requests {
         $items
             .iter()
             .map(|item| match item.request {
-                broker_pipeline::Request::$kind(request) => Ok(request),
+                broker_integration_spec::Request::$kind(request) => Ok(request),
                 _ => Err(Failure::User("the action does not match the sink type".into())),
             })
             .collect::<Result<Vec<_>>>()?
     };
 }
 
-mod batch;
+mod bisect;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod outcome;
@@ -48,7 +48,7 @@ use broker_config::{SinkKind, SinkSpec, SinkTarget, TlsMode};
 use broker_remote::{Failure, Pool, Protocol};
 use futures::future::BoxFuture;
 
-pub use outcome::{Doubt, Fault, Item, Outcome};
+pub use outcome::{AmbiguousError, Fault, Item, Outcome};
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
 

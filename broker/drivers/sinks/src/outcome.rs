@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_pipeline::Request;
+use broker_integration_spec::Request;
 use broker_redact::Sensitive;
 use broker_remote::Failure;
 
@@ -39,14 +39,14 @@ pub enum Outcome {
     /// It must be written again. The target may already have it.
     Retry(Fault),
     /// Rejected, but the fault may lie with either the item or the target.
-    Doubted(Doubt),
+    Doubted(AmbiguousError),
     /// Not attempted, because an earlier item's rejection was ambiguous.
     Untried,
 }
 
 /// A rejection that may be specific to one item or affect all items.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Doubt {
+pub struct AmbiguousError {
     /// A single-line description.
     pub reason: Sensitive,
     /// Whether the rejection is deterministic.
@@ -64,7 +64,7 @@ impl Outcome {
     /// An ambiguous rejection. The reason is truncated to one line.
     pub(crate) fn doubted(reason: impl Into<Sensitive>, is_firm: bool) -> Self {
         let reason = reason.into().map(|text| Failure::User(text.into()).text());
-        Self::Doubted(Doubt { reason, is_firm, is_singled_out: false })
+        Self::Doubted(AmbiguousError { reason, is_firm, is_singled_out: false })
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_config::{HttpSink, SinkSpec};
-use broker_pipeline::HttpRequest;
+use broker_integration_spec::HttpRequest;
 use broker_remote::{Endpoint, Failure, Protocol, optional_secret, secret};
 use broker_sql::Value;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use http_body_util::{BodyExt as _, Limited};
 use jiff::Timestamp;
 use tokio::sync::Mutex;
 
-use crate::{Driver, Item, Link, Outcome, Result, batch};
+use crate::{Driver, Item, Link, Outcome, Result, bisect};
 
 /// A longer response closes the connection, but its status still applies.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
@@ -72,11 +72,11 @@ impl Webhook {
         calls: &[&HttpRequest],
         headers: &HeaderMap,
     ) -> Vec<Outcome> {
-        let runs = batch::runs(calls, |a, b| {
+        let runs = bisect::runs(calls, |a, b| {
             self.config.json_array
                 && (a.method, &a.path, &a.headers) == (b.method, &b.path, &b.headers)
         });
-        let written = batch::write(runs, |run| async move {
+        let written = bisect::write(runs, |run| async move {
             let (items, calls) = (&items[run.clone()], &calls[run]);
             match self.request(items, calls, headers) {
                 Ok(request) => judge(self.send(request).await?, calls[0].is_path_fixed),

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use broker_extension::{Ending, Event, Hook, Step};
+use broker_extension::{CallOutcome, Event, Hook, Step};
 
-use super::extension::{Begun, Extension, Lease, Outcome, SLICE_FUEL};
+use super::extension::{Extension, Lease, Outcome, SLICE_FUEL, StartedCall};
 use super::platform::Platform;
 
 /// The overhead of a call in steps, excluding fuel. Moving to another thread costs more.
@@ -27,7 +27,7 @@ pub(super) struct Job {
     chain: Chain,
     event: Box<Event>,
     at: usize,
-    begun: Option<Begun>,
+    begun: Option<StartedCall>,
 }
 
 /// Runs a chain on one thread. It caches an instance per extension, so short calls take no lock.
@@ -113,7 +113,9 @@ impl Runner {
                     let run = run.map(|it| (it.advance(&mut self.event, SLICE_FUEL), it.fuel()));
                     *steps += run.as_ref().map_or(0, |(_, fuel)| *fuel);
                     match run {
-                        Some((Step::Ended(Ending { answer, deeds }), fuel)) if deeds.is_empty() => {
+                        Some((Step::Ended(CallOutcome { answer, deeds }), fuel))
+                            if deeds.is_empty() =>
+                        {
                             kept.take_if(|lease| !lease.is_ready());
                             extension.count(self.stripe, &self.event, (begun.at, fuel), answer)
                         }

@@ -8,18 +8,18 @@ use broker_config::OnHookFailure;
 use broker_core::feed::{Publication, Stamp};
 use broker_core::types::Millis;
 use broker_extension::{
-    Answer, Deed, Ending, Event, Field, Guest, Hook, Hooks, Program, Setup, Step,
+    CallOutcome, Event, Field, Guest, Hook, HookOutput, Hooks, Program, Setup, SideEffect, Step,
 };
+use broker_process::critical::panic_message;
 use broker_process::sync::lock;
-use broker_process::vital::panic_message;
 use broker_redact::Sensitive;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
-use super::outlet::Unpublished;
+use super::hook_result::message_of;
+use super::http_client::HttpClient;
 use super::platform::Platform;
-use super::ruling::message_of;
-use super::web::Web;
+use super::publisher::PublishError;
 use crate::queues::loop_guard;
 
 /// The fuel per time slice, and the limit for a call on a worker: about 0.1 ms.
@@ -33,7 +33,7 @@ pub(super) const PREFIX: &str = "extension/";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The hook returned a result.
-    Answered(Answer),
+    Answered(HookOutput),
     /// The hook failed on this particular event.
     Failed,
     /// The extension is paused, not loaded, timed out or partitioned. A retry may succeed.
@@ -50,7 +50,7 @@ pub struct Extension {
     slots: Arc<Semaphore>,
     waiting: Semaphore,
     idle: Mutex<Vec<Guest>>,
-    web: Web,
+    web: HttpClient,
 }
 
 /// A borrowed instance. Dropping it returns it to the pool, unless it is unusable.
@@ -61,7 +61,7 @@ pub(super) struct Lease {
 }
 
 /// An admitted call and its progress.
-pub(super) struct Begun {
+pub(super) struct StartedCall {
     pub(super) at: Instant,
     pub(super) running: Option<(Lease, Step)>,
 }
@@ -88,7 +88,7 @@ impl Lease {
         if let Some(guest) = self.guest.take() {
             guest.abandon(event);
         }
-        Step::Ended(Ending { answer: Err(why.into()), deeds: Vec::new() })
+        Step::Ended(CallOutcome { answer: Err(why.into()), deeds: Vec::new() })
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -116,7 +116,7 @@ impl Extension {
             slots: Arc::new(Semaphore::new(instances)),
             waiting: Semaphore::new(WAITING_MAX),
             idle: Mutex::default(),
-            web: Web::default(),
+            web: HttpClient::default(),
         })
     }
 
@@ -154,7 +154,7 @@ impl Extension {
 
     /// Whether a call may begin.
     #[inline]
-    pub(super) fn admit(&self, event: &Event) -> Option<Begun> {
+    pub(super) fn admit(&self, event: &Event) -> Option<StartedCall> {
         let journal = &self.setup.journal;
         if self.program.is_none() {
             journal.skip();
@@ -162,7 +162,7 @@ impl Extension {
         }
         let is_paused =
             journal.is_failing(event.hook()) && !journal.admit(self.setup.now_ms(), event);
-        (!is_paused).then(|| Begun { at: Instant::now(), running: None })
+        (!is_paused).then(|| StartedCall { at: Instant::now(), running: None })
     }
 
     /// Borrows a running instance, if one is idle and no other call is waiting.
@@ -207,7 +207,12 @@ impl Extension {
     }
 
     /// Runs a call to completion, yielding between time slices.
-    async fn drive(&self, lease: &mut Lease, event: &mut Box<Event>, mut step: Step) -> Ending {
+    async fn drive(
+        &self,
+        lease: &mut Lease,
+        event: &mut Box<Event>,
+        mut step: Step,
+    ) -> CallOutcome {
         loop {
             let fuel = match step {
                 Step::Ended(ending) => return ending,
@@ -232,9 +237,9 @@ impl Extension {
     pub(super) async fn call(
         self: &Arc<Self>,
         event: &mut Box<Event>,
-        begun: Option<Begun>,
+        begun: Option<StartedCall>,
     ) -> Outcome {
-        let Some(Begun { mut at, mut running }) = begun.or_else(|| self.admit(event)) else {
+        let Some(StartedCall { mut at, mut running }) = begun.or_else(|| self.admit(event)) else {
             return Outcome::Unavailable;
         };
         if running.is_none() {
@@ -259,10 +264,10 @@ impl Extension {
         let fuel = lease.fuel();
         drop(lease);
         let (answer, is_transient) = match ending {
-            Ok(Ending { answer, deeds }) => {
+            Ok(CallOutcome { answer, deeds }) => {
                 match timeout(self.timeout(), self.act(event, deeds)).await {
                     Ok(Ok(())) => (answer, false),
-                    Ok(Err(Unpublished { why, is_transient })) => (Err(why), is_transient),
+                    Ok(Err(PublishError { why, is_transient })) => (Err(why), is_transient),
                     Err(_) => (Err(self.late(event.hook())), true),
                 }
             }
@@ -294,9 +299,10 @@ impl Extension {
         stripe: usize,
         event: &Event,
         (at, fuel): (Instant, u64),
-        answer: Result<Answer, Sensitive>,
+        answer: Result<HookOutput, Sensitive>,
     ) -> Outcome {
-        let (journal, is_refusal) = (&self.setup.journal, matches!(answer, Ok(Answer::Refuse(..))));
+        let (journal, is_refusal) =
+            (&self.setup.journal, matches!(answer, Ok(HookOutput::Refuse(..))));
         journal.count(stripe, at.elapsed().as_nanos() as u64, fuel, is_refusal);
         match answer {
             Ok(answer) => {
@@ -314,18 +320,20 @@ impl Extension {
     #[inline]
     pub(super) fn lets_pass(&self, outcome: &Outcome) -> bool {
         match outcome {
-            Outcome::Answered(answer) => matches!(answer, Answer::Pass),
+            Outcome::Answered(answer) => matches!(answer, HookOutput::Pass),
             _ => self.setup.spec.on_failure == OnHookFailure::Continue,
         }
     }
 
     /// Publishes the call's messages, and then disconnects its clients.
-    async fn act(&self, cause: &Event, deeds: Vec<Deed>) -> Result<(), Unpublished> {
+    async fn act(&self, cause: &Event, deeds: Vec<SideEffect>) -> Result<(), PublishError> {
         let (mut publications, mut clients) = (Vec::new(), Vec::new());
         for deed in deeds {
             match deed {
-                Deed::Publish(message) => publications.extend(self.publication(cause, message)),
-                Deed::Disconnect(client_id) => clients.push(client_id),
+                SideEffect::Publish(message) => {
+                    publications.extend(self.publication(cause, message))
+                }
+                SideEffect::Disconnect(client_id) => clients.push(client_id),
             }
         }
         if !publications.is_empty() {

@@ -6,8 +6,8 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use broker_cluster::threads::Clock;
-use broker_config::{EntryError, ExtensionSpec, Mistake, ModuleFile};
-use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, rehearse};
+use broker_config::{EntryError, ExtensionSpec, KeyError, ModuleFile};
+use broker_extension::{ExtensionRecord, MODULE_BYTES_MAX, ModuleMetadata, rehearse};
 
 /// The largest secret. Kubernetes has the same limit.
 const SECRET_BYTES_MAX: usize = 1 << 20;
@@ -46,21 +46,21 @@ pub fn read(tables: &mut [(ExtensionSpec, Option<ModuleFile>)]) -> Result<(), En
     Ok(())
 }
 
-fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, Mistake> {
-    let in_file = |why| Mistake::new("file", why);
+fn read_one(spec: &ExtensionSpec) -> Result<ModuleFile, KeyError> {
+    let in_file = |why| KeyError::new("file", why);
     let path =
         spec.file.as_ref().ok_or_else(|| in_file("specify the module's .wasm file".to_owned()))?;
     let bytes = bytes_of(path, MODULE_BYTES_MAX).map_err(in_file)?;
     let named = |why| in_file(format!("{}: {why}", path.display()));
-    ModuleFacts::check_size(bytes.len()).map_err(named)?;
+    ModuleMetadata::check_size(bytes.len()).map_err(named)?;
     if let Some(given) = &spec.sha256 {
-        ModuleFacts::check_digest(&bytes, given).map_err(|why| Mistake::new("sha256", why))?;
+        ModuleMetadata::check_digest(&bytes, given).map_err(|why| KeyError::new("sha256", why))?;
     }
     let program = super::compile(&bytes).map_err(named)?;
     let hooks = program.hooks().names();
-    let facts = ModuleFacts { hooks: hooks.clone(), ..ModuleFacts::default() };
+    let facts = ModuleMetadata { hooks: hooks.clone(), ..ModuleMetadata::default() };
     ExtensionRecord::new(spec, facts).check_hooks()?;
-    let secrets = secrets(spec).map_err(|why| Mistake::new("secrets", why))?;
+    let secrets = secrets(spec).map_err(|why| KeyError::new("secrets", why))?;
     rehearse(&*program, spec, secrets, Clock::start().now().0).map_err(named)?;
     Ok(ModuleFile { bytes: bytes.into(), hooks })
 }

@@ -4,33 +4,35 @@ use std::fmt;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-use broker_cluster::feeds::Judge;
+use broker_cluster::feeds::Validator;
 use broker_core::codec::packet::Publish;
-use broker_core::gate::{Decision, Memory};
-use broker_core::hooks::{Hooks, Interest, Link, Question, Ruling, Subject, Ticket};
+use broker_core::hooks::{
+    ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket,
+};
 use broker_core::types::QoS;
+use broker_core::validation::{Decision, Memory};
 use broker_extension::{Attributes, Event, Field, Hook, Number};
 use tokio::sync::mpsc;
 
 use super::Loaded;
 use super::chain::{Chain, Runner};
 use super::extension::{Outcome, PREFIX};
-use super::ruling::{refusal, ruling};
+use super::hook_result::{refusal, ruling};
 
 /// The delay before a delivery is retried on an unavailable extension.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The channel that returns deferred hook results to a worker.
-type Rulings = mpsc::Sender<(Ticket, Ruling)>;
+type HookResultSender = mpsc::Sender<(Ticket, HookResult)>;
 
 struct WorkerHooks {
     runner: Runner,
-    rulings: Rulings,
+    rulings: HookResultSender,
 }
 
 impl Loaded {
     /// The hooks of the worker with this number; `None` without extensions.
-    pub fn hooks(&self, worker: usize, rulings: &Rulings) -> Option<Box<dyn Hooks>> {
+    pub fn hooks(&self, worker: usize, rulings: &HookResultSender) -> Option<Box<dyn Hooks>> {
         let runner = Runner::new(self.chain.clone()?, worker + 1);
         Some(Box::new(WorkerHooks { runner, rulings: rulings.clone() }))
     }
@@ -42,7 +44,12 @@ impl Loaded {
     }
 
     /// An event about a connection.
-    pub fn event(&self, hook: Hook, link: Link<'_>, memory: Option<&mut Memory>) -> Box<Event> {
+    pub fn event(
+        &self,
+        hook: Hook,
+        link: ConnectionInfo<'_>,
+        memory: Option<&mut Memory>,
+    ) -> Box<Event> {
         let mut event = Event::new(hook);
         if let Some(chain) = &self.chain {
             describe(chain, &mut event, link, memory);
@@ -52,7 +59,12 @@ impl Loaded {
 }
 
 #[inline]
-fn describe(chain: &Chain, event: &mut Event, link: Link<'_>, memory: Option<&mut Memory>) {
+fn describe(
+    chain: &Chain,
+    event: &mut Event,
+    link: ConnectionInfo<'_>,
+    memory: Option<&mut Memory>,
+) {
     let listener = chain.platform.site.config.listeners.get(usize::from(link.listener));
     event.address = link.address;
     event.set(Field::Listener, listener.map(|listener| &listener.name));
@@ -65,31 +77,31 @@ fn describe(chain: &Chain, event: &mut Event, link: Link<'_>, memory: Option<&mu
 }
 
 #[inline]
-fn fill(event: &mut Event, subject: Subject<'_>) {
+fn fill(event: &mut Event, subject: HookEvent<'_>) {
     match subject {
-        Subject::Publish(publish) => {
+        HookEvent::Publish(publish) => {
             event.reset(Hook::Publish);
             event.set_message(publish);
         }
-        Subject::Deliver(publish) => {
+        HookEvent::Deliver(publish) => {
             event.reset(Hook::Deliver);
             event.set_message(publish);
         }
-        Subject::Connect(clean_start, keep_alive) => {
+        HookEvent::Connect(clean_start, keep_alive) => {
             event.reset(Hook::Connect);
             event.set_number(Number::CleanStart, Some(clean_start));
             event.set_number(Number::KeepAlive, Some(keep_alive));
         }
-        Subject::Subscribe(filter, qos) => {
+        HookEvent::Subscribe(filter, qos) => {
             event.reset(Hook::Subscribe);
             event.set(Field::Topic, Some(filter));
             event.set_number(Number::Qos, Some(qos.as_u8()));
         }
-        Subject::Unsubscribe(filter) => {
+        HookEvent::Unsubscribe(filter) => {
             event.reset(Hook::Unsubscribe);
             event.set(Field::Topic, Some(filter));
         }
-        Subject::Disconnect(reason) => {
+        HookEvent::Disconnect(reason) => {
             event.reset(Hook::Disconnect);
             event.set(Field::Reason, Some(reason));
         }
@@ -97,14 +109,14 @@ fn fill(event: &mut Event, subject: Subject<'_>) {
 }
 
 impl Hooks for WorkerHooks {
-    fn interest(&self) -> Interest {
+    fn interest(&self) -> EnabledHooks {
         let chain = &self.runner.chain;
         let delivering = chain.extensions.iter().filter(|it| it.has(Hook::Deliver));
         let filters = delivering.flat_map(|it| match &it.setup.spec.topics[..] {
             [] => vec!["#".to_owned()],
             topics => topics.to_vec(),
         });
-        Interest {
+        EnabledHooks {
             authenticate: chain.has(Hook::Authenticate),
             connect: chain.has(Hook::Connect),
             subscribe: chain.has(Hook::Subscribe),
@@ -121,9 +133,9 @@ impl Hooks for WorkerHooks {
 
     fn ask(
         &mut self,
-        question: &Question<'_>,
+        question: &HookCall<'_>,
         memory: Option<&mut Memory>,
-    ) -> (Option<Ruling>, u64) {
+    ) -> (Option<HookResult>, u64) {
         let Runner { chain, event, .. } = &mut self.runner;
         fill(event, question.subject);
         event.set(Field::ClientId, Some(question.client_id));
@@ -134,7 +146,7 @@ impl Hooks for WorkerHooks {
         let mut steps = event.bytes() as u64 / 8;
         // The engine retries such a delivery as soon as it gets the result, so delay that.
         let is_paced =
-            matches!(question.subject, Subject::Deliver(it) if it.qos != QoS::AtMostOnce);
+            matches!(question.subject, HookEvent::Deliver(it) if it.qos != QoS::AtMostOnce);
         let rest = match self.runner.begin(question.is_pressed, &mut steps) {
             Ok(Some((extension, Outcome::Unavailable))) if is_paced => Ok(extension),
             Ok(conclusion) => {
@@ -145,15 +157,15 @@ impl Hooks for WorkerHooks {
         let (rulings, ticket, now) = (self.rulings.clone(), question.ticket, question.now);
         self.runner.chain.platform.threads.spawn(async move {
             let ruling = match rest {
-                Ok(it) => {
-                    Ruling::Refused(refusal(it.name(), Hook::Deliver, Outcome::Unavailable).into())
-                }
+                Ok(it) => HookResult::Refused(
+                    refusal(it.name(), Hook::Deliver, Outcome::Unavailable).into(),
+                ),
                 Err(job) => {
                     let (event, conclusion) = job.finish().await;
                     ruling(&event, conclusion, now)
                 }
             };
-            if is_paced && matches!(&ruling, Ruling::Refused(remark) if remark.is_transient) {
+            if is_paced && matches!(&ruling, HookResult::Refused(remark) if remark.is_transient) {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             if ticket != Ticket::Nobody {
@@ -178,16 +190,16 @@ impl Chain {
 }
 
 /// Builds a validator that runs schemas and then extensions, for threads that may block.
-pub(super) fn judge(mut schemas: Option<Judge>, chain: Chain) -> Judge {
+pub(super) fn judge(mut schemas: Option<Validator>, chain: Chain) -> Validator {
     let mut runner = Runner::new(chain, 0);
     Box::new(move |arrival, stamp| {
         let decision = schemas.as_mut().and_then(|schemas| schemas(arrival, stamp));
         let ask = |publish: &Publish<'_>| {
             if !runner.chain.sees(publish.topic) {
-                return Ruling::Pass;
+                return HookResult::Pass;
             }
             let event = &mut runner.event;
-            fill(event, Subject::Publish(publish));
+            fill(event, HookEvent::Publish(publish));
             event.set(Field::ClientId, Some(arrival.client_id));
             event.set(Field::Username, arrival.username);
             let author = stamp.feed.as_deref().and_then(|feed| feed.strip_prefix(PREFIX));
@@ -204,7 +216,8 @@ pub(super) fn judge(mut schemas: Option<Judge>, chain: Chain) -> Judge {
                 let (event, conclusion) = job.finish().await;
                 let _ = sender.send(ruling(&event, conclusion, now));
             });
-            let lost = |_| Ruling::Refused(refusal("", Hook::Publish, Outcome::Unavailable).into());
+            let lost =
+                |_| HookResult::Refused(refusal("", Hook::Publish, Outcome::Unavailable).into());
             ruled.recv().unwrap_or_else(lost)
         };
         match Decision::outcome(decision.as_deref(), arrival.now, arrival.publish, ask) {

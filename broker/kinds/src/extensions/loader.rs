@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use broker_backoff::delay;
 use broker_config::{ExtensionSpec, OnHookFailure};
-use broker_extension::{ExtensionRecord, Hook, Hooks, Journal, Program, Setup};
+use broker_extension::{ExtensionRecord, Hook, Hooks, Program, Setup, SharedState};
 use broker_policy::{Policy, Record};
 use broker_process::blocking::spawn_blocking;
 use broker_records::{Digest, Opaque, RecordKey};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::chain::Chain;
 use super::extension::Extension;
 use super::platform::{Platform, instances};
-use super::{InForce, Site, chores, files};
+use super::{ActiveExtensions, ExtensionEnv, background, files};
 
 /// The interval for rereading secrets, and the initial backoff after a load failure.
 const TICK: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ pub(super) struct Entry {
     pub(super) version: String,
     /// The serial of the policy that introduced this version.
     pub(super) since: u64,
-    pub(super) journal: Arc<Journal>,
+    pub(super) journal: Arc<SharedState>,
     /// With a `problem`: the previous version, a failing placeholder, or none while files are
     /// missing.
     pub(super) running: Option<Running>,
@@ -56,7 +56,7 @@ pub(super) struct Running {
 }
 
 /// Why a version does not run.
-enum Obstacle {
+enum LoadError {
     /// A file is missing. Kubernetes may mount it some time after the record arrives.
     Files(String),
     Module(String),
@@ -98,9 +98,9 @@ impl Entry {
     }
 }
 
-impl InForce {
+impl ActiveExtensions {
     /// Loads the records whenever they change, until it is dropped. A task of the main thread.
-    pub async fn follow(self, site: Site) {
+    pub async fn follow(self, site: ExtensionEnv) {
         let mut policies = site.meta.policy();
         if policies.wait_for(|it| records_in(&it.policy).next().is_some()).await.is_err() {
             return std::future::pending().await;
@@ -186,8 +186,8 @@ impl Loader {
                 Hook::ALL.iter().for_each(|hook| entry.journal.recover(*hook));
                 return (entry.running, entry.problem) = (Some(running(extension)), None);
             }
-            Err(Obstacle::Files(why)) => (why, true),
-            Err(Obstacle::Module(why)) => {
+            Err(LoadError::Files(why)) => (why, true),
+            Err(LoadError::Module(why)) => {
                 let due = Instant::now() + delay(TICK, RETRY_PAUSE_MAX, failures.unwrap_or(0));
                 self.retries.insert(entry.version.clone(), (failures.unwrap_or(0) + 1, due));
                 (why, false)
@@ -222,31 +222,33 @@ impl Loader {
         entry: &Entry,
         record: Option<&ExtensionRecord>,
         policy: &Arc<Policy>,
-    ) -> Result<Option<Arc<Extension>>, Obstacle> {
-        let unreadable = || Obstacle::Module("cannot decode the record: upgrade the broker".into());
+    ) -> Result<Option<Arc<Extension>>, LoadError> {
+        let unreadable =
+            || LoadError::Module("cannot decode the record: upgrade the broker".into());
         let ExtensionRecord { spec, module } = record.ok_or_else(unreadable)?;
         let (threads, site, asked) = (&self.platform.threads, &self.platform.site, spec.clone());
-        let lost = |error: tokio::task::JoinError| Obstacle::Module(error.to_string());
+        let lost = |error: tokio::task::JoinError| LoadError::Module(error.to_string());
         let secrets = spawn_blocking(move || files::secrets(&asked)).await.map_err(lost)?;
-        let secrets = secrets.map_err(Obstacle::Files)?;
+        let secrets = secrets.map_err(LoadError::Files)?;
         let before = entry.extension();
         if entry.problem.is_none() && before.is_some_and(|it| it.setup.secrets == secrets) {
             return Ok(None);
         }
-        let count = instances(&spec.limits, site.workers, site.budget).map_err(Obstacle::Module)?;
+        let count =
+            instances(&spec.limits, site.workers, site.budget).map_err(LoadError::Module)?;
         let known = before.and_then(|it| it.program.clone()).filter(|(_, it)| *it == module.sha256);
         let program: Arc<dyn Program> = match known {
             Some((program, _)) => program,
             None => {
                 let (module, policy) = (module.clone(), Arc::clone(policy));
                 let compile = move || super::compile(&module.assemble(|name| policy.get(name))?);
-                threads.spawn_blocking(compile).await.map_err(lost)?.map_err(Obstacle::Module)?
+                threads.spawn_blocking(compile).await.map_err(lost)?.map_err(LoadError::Module)?
             }
         };
         let (hooks, program) = (program.hooks(), Some((program, module.sha256.clone())));
         let setup = Setup { secrets, ..self.setup(entry, spec.clone()) };
         let extension = Extension::new(setup, hooks, program, &self.platform, count);
-        threads.spawn(extension.start()).await.map_err(lost)?.map(Some).map_err(Obstacle::Module)
+        threads.spawn(extension.start()).await.map_err(lost)?.map(Some).map_err(LoadError::Module)
     }
 
     /// A placeholder whose hooks all fail. If the record is unreadable, it rejects all messages.
@@ -275,6 +277,7 @@ impl Loader {
 
 fn running(extension: Arc<Extension>) -> Running {
     // If it failed to load, its events stay queued or go to another broker.
-    let chores = extension.program.as_ref().map(|_| chores::start(&extension)).unwrap_or_default();
+    let chores =
+        extension.program.as_ref().map(|_| background::start(&extension)).unwrap_or_default();
     Running { extension, _chores: Arc::new(chores) }
 }

@@ -4,23 +4,23 @@
 //! which start with the first extension (ADR 19). A worker confirms a policy only once it has that
 //! policy's extensions.
 
+mod background;
 mod chain;
-mod chores;
+mod dry_run;
 mod extension;
 pub mod files;
+mod hook_result;
 mod hooks;
+mod http_client;
 mod loader;
-mod outlet;
 mod platform;
-mod ruling;
+mod publisher;
 mod status;
-mod trial;
-mod web;
 
 use std::sync::Arc;
 
-use broker_cluster::feeds::{Gates, Judge};
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::feeds::{Validator, ValidatorFactory};
+use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
 use broker_extension::{Event, Hook};
 #[cfg(feature = "extensions")]
@@ -29,9 +29,9 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 pub use chain::Conclusion;
 pub use extension::Outcome;
+pub use hook_result::refusal;
 pub use loader::Loaded;
-pub use platform::Site;
-pub use ruling::refusal;
+pub use platform::ExtensionEnv;
 
 /// Maximum disconnect requests queued for the admin API. Further calls wait.
 const DISCONNECTS_MAX: usize = 64;
@@ -41,13 +41,13 @@ pub type Disconnection = (String, String, oneshot::Sender<()>);
 
 /// The loaded extensions. Cheap to clone. The default has none.
 #[derive(Clone)]
-pub struct InForce {
+pub struct ActiveExtensions {
     loaded: watch::Sender<Arc<Loaded>>,
     disconnects: mpsc::Sender<Disconnection>,
     disconnections: Arc<Mutex<mpsc::Receiver<Disconnection>>>,
 }
 
-impl Default for InForce {
+impl Default for ActiveExtensions {
     fn default() -> Self {
         let (disconnects, queue) = mpsc::channel(DISCONNECTS_MAX);
         Self {
@@ -58,7 +58,7 @@ impl Default for InForce {
     }
 }
 
-impl InForce {
+impl ActiveExtensions {
     /// Subscribes to changes.
     pub fn watch(&self) -> watch::Receiver<Arc<Loaded>> {
         self.loaded.subscribe()
@@ -90,7 +90,7 @@ impl InForce {
     }
 
     /// Adds the extensions after the schemas, for messages that do not enter through a worker.
-    pub fn after(&self, schemas: Gates, meta: &MetaGroup) -> Gates {
+    pub fn after(&self, schemas: ValidatorFactory, meta: &RaftGroup) -> ValidatorFactory {
         let (loaded, policies) = (self.watch(), meta.policy());
         Arc::new(move || {
             let policy = Arc::clone(&policies.borrow().policy);
@@ -98,7 +98,7 @@ impl InForce {
             if !current.covers(&policy) {
                 return Err(FeedError::Compiling);
             }
-            let schemas: Option<Judge> = schemas()?;
+            let schemas: Option<Validator> = schemas()?;
             Ok(match current.chain.clone().filter(|chain| chain.has(Hook::Publish)) {
                 Some(chain) => Some(hooks::judge(schemas, chain)),
                 None => schemas,

@@ -6,18 +6,18 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use broker_admin_api::{ExtensionLevel, ExtensionLine};
 use broker_cluster::feeds::Feeds;
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::threads::{Clock, Gate};
 use broker_config::{Config, ExtensionLimits};
 use broker_core::cluster_state::RetainedStore;
 use broker_core::codec::DecodeLimits;
-use broker_extension::Outside;
+use broker_extension::HostEnv;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Mutex, mpsc};
 
 use super::Disconnection;
-use super::outlet::Outlet;
+use super::publisher::PublishQueue;
 use crate::STACK_BYTES;
 
 /// Maximum threads for slow calls. There is one per two workers, leaving workers most cores.
@@ -25,7 +25,7 @@ const THREADS_MAX: usize = 8;
 
 /// The broker in which extensions run.
 #[derive(Clone)]
-pub struct Site {
+pub struct ExtensionEnv {
     /// The configuration.
     pub config: Arc<Config>,
     /// The broker's name.
@@ -37,7 +37,7 @@ pub struct Site {
     /// The broker's clock.
     pub clock: Clock,
     /// The Raft group.
-    pub meta: MetaGroup,
+    pub meta: RaftGroup,
     /// The integration queues.
     pub feeds: Feeds,
     /// Open while the broker accepts clients.
@@ -45,9 +45,9 @@ pub struct Site {
 }
 
 pub(super) struct Platform {
-    pub(super) site: Site,
+    pub(super) site: ExtensionEnv,
     pub(super) threads: Handle,
-    pub(super) outlet: Outlet,
+    pub(super) outlet: PublishQueue,
     pub(super) disconnects: mpsc::Sender<Disconnection>,
     /// Serialises dry runs, because each needs its own instance and thread.
     pub(super) trials: Arc<Mutex<()>>,
@@ -58,7 +58,10 @@ pub(super) struct Platform {
 
 impl Platform {
     /// Starts the threads. They end with the process.
-    pub(super) fn start(site: Site, disconnects: mpsc::Sender<Disconnection>) -> io::Result<Self> {
+    pub(super) fn start(
+        site: ExtensionEnv,
+        disconnects: mpsc::Sender<Disconnection>,
+    ) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads((site.workers / 2).clamp(1, THREADS_MAX))
             .thread_name("extension")
@@ -67,7 +70,7 @@ impl Platform {
             .enable_all()
             .build()?;
         let threads = Box::leak(Box::new(runtime)).handle().clone();
-        let outlet = Outlet::start(&threads, site.feeds.clone());
+        let outlet = PublishQueue::start(&threads, site.feeds.clone());
         let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let origin = (Instant::now(), unix.as_nanos() as u64);
         let (retained, trials) = (site.meta.retained(), Arc::default());
@@ -103,7 +106,7 @@ pub(super) fn instances(
     Ok((fit / 4).clamp(workers + 1, workers + limits.concurrency as usize))
 }
 
-impl Outside for Platform {
+impl HostEnv for Platform {
     fn broker(&self) -> &str {
         &self.site.name
     }

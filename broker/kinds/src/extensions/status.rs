@@ -1,17 +1,17 @@
 //! Reports the status of this broker's extensions.
 
 use broker_admin_api::{ExtensionTally, IntegrationKind, IntegrationState, IntegrationStatus};
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use broker_core::cluster_state::Feature;
 use broker_extension::Hook;
 
-use super::InForce;
+use super::ActiveExtensions;
 use super::loader::Entry;
 use crate::queues::queue_status;
 
-impl InForce {
+impl ActiveExtensions {
     /// Lists extensions in execution order. `only` selects one, and includes its log.
-    pub(crate) fn status(&self, meta: &MetaGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
+    pub(crate) fn status(&self, meta: &RaftGroup, only: Option<&str>) -> Vec<IntegrationStatus> {
         let loaded = self.current();
         let is_asked = |entry: &&Entry| only.is_none_or(|name| entry.name == name);
         let mut entries: Vec<_> = loaded.entries.iter().filter(is_asked).collect();

@@ -8,8 +8,8 @@ use broker_config::BridgeSpec;
 use broker_core::feed::{FeedError, Queued};
 use broker_redact::Sensitive;
 
+use super::dead_letter_format::{Cause, DeadLetterWriter};
 use super::health::{Health, Problem};
-use super::letter::{Cause, Letters};
 use super::thread::{Context, Work};
 use broker_cluster::feeds::Member;
 
@@ -28,7 +28,8 @@ impl Work for BridgeWork {
 impl BridgeWork {
     async fn serve(&self, context: &Context, member: &Member) -> Result<(), FeedError> {
         let Context { site, health, .. } = context;
-        let letters = Letters { key: health.key.clone(), topic: self.0.dead_letter_topic() };
+        let letters =
+            DeadLetterWriter { key: health.key.clone(), topic: self.0.dead_letter_topic() };
         let status = health.new_bridge_status();
         let bridge = Bridge {
             spec: &self.0,

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use broker_admin_api::{DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationKind};
-use broker_core::feed::{Accepted, FeedError, Queued};
+use broker_core::feed::{FeedError, PublishOutcome, Queued};
 use broker_process::blocking::spawn_blocking;
 
 use super::plan::Key;
-use super::{Integrations, letter};
+use super::{Integrations, dead_letter_format};
 
 /// The default list length.
 const LIST_DEFAULT: u64 = 100;
@@ -48,7 +48,7 @@ impl Integrations {
         request: &DeadLetterRequest,
     ) -> Result<DeadLetterList, DeadLetterError> {
         let (key, total) = self.find(request)?;
-        let letters = self.oldest(&key, request.limit, letter::describe).await?;
+        let letters = self.oldest(&key, request.limit, dead_letter_format::describe).await?;
         Ok(DeadLetterList { total, letters })
     }
 
@@ -113,17 +113,18 @@ impl Integrations {
         let mut queue =
             super::queue_status(&self.site.feeds, &self.site.feeds.specs(), &key.feed())
                 .ok_or(FeedError::Lost)?;
-        let fitting = page.iter().map(|kept| letter::replay(key, kept)).take_while(|letter| {
-            queue.messages += 1;
-            // The stored form of a stamp is shorter than its JSON.
-            queue.bytes +=
-                (letter.message.bytes() + broker_records::json_bytes(&letter.stamp)) as u64;
-            queue.messages == 1
-                || queue.messages <= queue.messages_max && queue.bytes <= queue.bytes_max
-        });
+        let fitting =
+            page.iter().map(|kept| dead_letter_format::replay(key, kept)).take_while(|letter| {
+                queue.messages += 1;
+                // The stored form of a stamp is shorter than its JSON.
+                queue.bytes +=
+                    (letter.message.bytes() + broker_records::json_bytes(&letter.stamp)) as u64;
+                queue.messages == 1
+                    || queue.messages <= queue.messages_max && queue.bytes <= queue.bytes_max
+            });
         let fitting: Vec<_> = fitting.collect();
         let answers = self.site.feeds.publish(&fitting).await?;
-        let queued = page.iter().zip(answers).filter(|(_, answer)| *answer == Accepted::Yes);
+        let queued = page.iter().zip(answers).filter(|(_, answer)| *answer == PublishOutcome::Yes);
         Ok(queued.map(|(kept, _)| kept.number).collect())
     }
 

@@ -3,7 +3,7 @@
 use broker_admin_api::{IntegrationKind, WayIntegration, WayIntegrationOutcome as Outcome};
 use broker_core::feed::Stamp;
 use broker_core::router::Message;
-use broker_pipeline::RuleRecord;
+use broker_integration_spec::RuleRecord;
 use broker_records::Opaque;
 use broker_sql::{Context, Query};
 

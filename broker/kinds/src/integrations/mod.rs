@@ -4,13 +4,13 @@
 //! every rule and bridge, and the replicated state distributes the messages.
 
 mod bridge;
+mod dead_letter_format;
 mod dead_letters;
+mod deferred_reload;
 mod explain;
 mod flagged;
 mod health;
-mod inherited;
-mod lazy;
-mod letter;
+mod mosquitto_import;
 pub(crate) mod plan;
 mod rule;
 mod sink;
@@ -23,7 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use broker_admin_api::{IntegrationKind, IntegrationStatus};
-use broker_core::feed::{Accepted, FeedError, Publication};
+use broker_core::feed::{FeedError, Publication, PublishOutcome};
 use broker_core::types::NodeId;
 use broker_policy::Policy;
 use broker_process::blocking::spawn_blocking;
@@ -33,9 +33,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::queues::queue_status;
 use broker_cluster::feeds::Feeds;
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use health::Health;
-use rule::Readings;
+use rule::ParseCache;
 use supervisor::Supervisor;
 use thread::Thread;
 
@@ -46,21 +46,21 @@ pub use rule::with_sql_message;
 type FileChange = (broker_config::Integrations, oneshot::Sender<()>);
 
 /// The cluster in which integrations run.
-pub(crate) struct Site {
-    pub(crate) meta: MetaGroup,
+pub(crate) struct IntegrationEnv {
+    pub(crate) meta: RaftGroup,
     pub(crate) feeds: Feeds,
     /// `None` for a stand-alone broker.
     pub(crate) cluster_name: Option<String>,
     pub(crate) data_dir: PathBuf,
-    pub(crate) readings: Readings,
-    pub(crate) schemas: crate::schemas::InForce,
+    pub(crate) readings: ParseCache,
+    pub(crate) schemas: crate::schemas::ActiveSchemas,
     /// Lists the records of all declared kinds.
     pub(crate) records_in: fn(&Policy) -> Vec<(IntegrationKind, &Opaque)>,
     /// Derives the queues, streams and threads from those records.
     pub(crate) plan: fn(&Policy, &broker_config::Integrations) -> plan::Plan,
 }
 
-impl Site {
+impl IntegrationEnv {
     /// The name of a broker, or its identity if it has left.
     fn name_of(&self, node: NodeId) -> String {
         self.meta.status().member(node).map_or_else(|| node.to_string(), |it| it.name.clone())
@@ -77,14 +77,14 @@ struct Entry {
 /// The integrations of this broker. Cheap to clone.
 #[derive(Clone)]
 pub struct Integrations {
-    pub(crate) site: Arc<Site>,
+    pub(crate) site: Arc<IntegrationEnv>,
     entries: watch::Sender<Arc<[Entry]>>,
     changes: mpsc::Sender<FileChange>,
 }
 
 impl Integrations {
     /// Nothing runs until the supervisor does.
-    pub(crate) fn new(site: Site) -> (Self, Supervisor) {
+    pub(crate) fn new(site: IntegrationEnv) -> (Self, Supervisor) {
         let (changes, receiver) = mpsc::channel(1);
         let this = Self { site: Arc::new(site), entries: watch::Sender::default(), changes };
         (this.clone(), Supervisor::new(this, receiver))
@@ -100,7 +100,7 @@ impl Integrations {
     }
 
     /// Publishes a message as a rule does. Schema validation runs on another thread.
-    pub async fn publish(&self, message: Publication) -> Result<Vec<Accepted>, FeedError> {
+    pub async fn publish(&self, message: Publication) -> Result<Vec<PublishOutcome>, FeedError> {
         let feeds = self.site.feeds.clone();
         let judging = spawn_blocking(move || feeds.publish([&message]));
         judging.await.map_err(|_| FeedError::Unavailable)?.await

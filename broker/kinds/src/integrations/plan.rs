@@ -7,7 +7,7 @@ use broker_admin_api::IntegrationKind;
 use broker_config::{ActionSpec, BridgeSpec, QueueSpec, RuleSpec, SinkSpec};
 use broker_core::feed::{FeedSpec, Stamp};
 use broker_core::state::streams::StreamSpec;
-use broker_pipeline::Rule;
+use broker_integration_spec::Rule;
 use broker_records::{Digest, Opaque};
 use broker_sql::Query;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_admin_api::IntegrationState;
 use broker_config::SinkSpec;
-use broker_pipeline::Request;
+use broker_integration_spec::Request;
 use broker_sinks::{Fault, Item, Outcome, Sink};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;

@@ -6,7 +6,7 @@ use broker_admin_api::{
 use broker_cluster::streams::Streams;
 use broker_config::stream_address::Start;
 use broker_config::{StreamGroup, StreamWhenFull};
-use broker_core::feed::{FeedError, FeedPlace};
+use broker_core::feed::{FeedError, FeedPosition};
 use broker_core::state::streams::{GroupSpec, GroupStart, StreamSpec, StreamStore};
 
 use super::Integrations;
@@ -116,7 +116,7 @@ pub(crate) fn spec_of(spec: broker_config::StreamSpec) -> StreamSpec {
 }
 
 /// The stream incarnation and offset at which a feed resumes; `None` if the stream is missing.
-pub(super) fn next_of(store: &StreamStore, place: &FeedPlace) -> Option<(u64, u64)> {
+pub(super) fn next_of(store: &StreamStore, place: &FeedPosition) -> Option<(u64, u64)> {
     let incarnation = store.bounds(&place.stream)?.incarnation;
     let next = place.next.filter(|(known, _)| *known == incarnation);
     next.or_else(|| Some((incarnation, store.seek(&place.stream, place.least_id)?)))

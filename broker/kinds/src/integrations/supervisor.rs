@@ -13,14 +13,14 @@ use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::bridge::BridgeWork;
+use super::deferred_reload::{Connected, Deferred};
 use super::health::Health;
-use super::lazy::{Connected, Deferred};
 use super::plan::{Definition, Key, Plan, Planned};
 use super::rule::RuleWork;
 use super::sink::{SinkHandle, SinkWork};
 use super::thread::Thread;
 use super::warnings::Warnings;
-use super::{Entry, FileChange, Integrations, Site};
+use super::{Entry, FileChange, IntegrationEnv, Integrations};
 use broker_cluster::threads::Gate;
 
 /// The retry interval for failed declarations and thread starts.
@@ -106,7 +106,7 @@ impl Supervisor {
 
     /// Computes a new plan, and stops the threads that no longer match it.
     async fn replan(&mut self, policy: Arc<Policy>, file: broker_config::Integrations) {
-        let Site { records_in, plan, .. } = *self.shared.site;
+        let IntegrationEnv { records_in, plan, .. } = *self.shared.site;
         let records: Vec<_> = records_in(&policy).iter().map(|it| it.1.clone()).collect();
         let serial = policy.serial();
         if records.is_empty() && self.records.is_empty() {

@@ -11,11 +11,11 @@ use futures::FutureExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Site;
+use super::IntegrationEnv;
 use super::health::Health;
 use crate::STACK_BYTES;
 use broker_cluster::feeds::Member;
-use broker_process::vital::panic_message;
+use broker_process::critical::panic_message;
 
 /// The grace period for work in progress after a stop request.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(3_200);
@@ -41,7 +41,7 @@ impl Thread {
     /// Starts the thread. Its work begins when the `previous` one has ended.
     pub(super) fn start(
         &self,
-        site: Arc<Site>,
+        site: Arc<IntegrationEnv>,
         health: Arc<Health>,
         previous: Option<Self>,
         work: impl Work,
@@ -67,7 +67,7 @@ impl Thread {
 
 /// The runtime context of an integration.
 pub(super) struct Context {
-    pub(super) site: Arc<Site>,
+    pub(super) site: Arc<IntegrationEnv>,
     pub(super) health: Arc<Health>,
     stop: watch::Receiver<bool>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use broker_admin_api::QueueStatus;
-use broker_core::gate::REVIEW_FEED_PREFIX;
+use broker_core::validation::REVIEW_FEED_PREFIX;
 
 use super::Integrations;
 
@@ -13,10 +13,10 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 /// The warnings already logged for each feed.
 #[derive(Default)]
-pub(super) struct Warnings(BTreeMap<String, Told>);
+pub(super) struct Warnings(BTreeMap<String, Logged>);
 
 #[derive(Default)]
-struct Told {
+struct Logged {
     is_filling: bool,
     dropped: u64,
     dropped_at: Option<Instant>,
@@ -30,7 +30,7 @@ impl Warnings {
         for queue in names.filter(|name| !name.starts_with(REVIEW_FEED_PREFIX)) {
             let QueueStatus { messages, bytes, messages_max, bytes_max, dropped, .. } =
                 super::queue_status(&integrations.site.feeds, &declared, queue).unwrap_or_default();
-            let mut told = before.remove(queue).unwrap_or(Told { dropped, ..Told::default() });
+            let mut told = before.remove(queue).unwrap_or(Logged { dropped, ..Logged::default() });
             let percent =
                 (messages * 100 / messages_max.max(1)).max(bytes * 100 / bytes_max.max(1));
             if percent >= 80 && !told.is_filling {

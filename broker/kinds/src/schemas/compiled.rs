@@ -4,13 +4,13 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 
 use broker_config::SchemaSpec;
-use broker_core::gate::Gate;
-use broker_gate::{SchemaGate, Site, Tallies};
+use broker_core::validation::Gate;
 use broker_policy::{Policy, Record};
-use broker_process::vital::panic_message;
+use broker_process::critical::panic_message;
 use broker_records::{Digest, Opaque, RecordKey};
 use broker_schema::{Schema, SchemaRecord, Schemas};
 use broker_sql::sparkplug::Births;
+use broker_validation::{SchemaValidator, ValidationStats, ValidatorContext};
 
 /// The schemas of one policy.
 #[derive(Default)]
@@ -21,9 +21,9 @@ pub struct Compiled {
     pub(super) entries: Vec<Entry>,
     pub(super) schemas: Schemas,
     /// Counters shared with all later versions.
-    pub(super) tallies: Tallies,
+    pub(super) tallies: ValidationStats,
     /// `None` before the first schema.
-    site: Option<Site>,
+    site: Option<ValidatorContext>,
     /// Also shared with all later versions.
     births: Option<Arc<dyn Births>>,
 }
@@ -61,11 +61,11 @@ impl Compiled {
     /// A validator for one thread; `None` if no topic has a schema.
     pub fn gate(&self) -> Option<Box<dyn Gate>> {
         let site = self.site.as_ref().filter(|_| self.schemas.has_topics())?.clone();
-        Some(Box::new(SchemaGate::new(self.schemas.clone(), self.tallies.clone(), site)))
+        Some(Box::new(SchemaValidator::new(self.schemas.clone(), self.tallies.clone(), site)))
     }
 
     /// Compiles the records that have changed. That may take long.
-    pub(super) fn next(&self, policy: &Policy, site: Site) -> Self {
+    pub(super) fn next(&self, policy: &Policy, site: ValidatorContext) -> Self {
         let entry = |record: &Record| {
             let Record::Other(opaque) = record else { return None };
             let record = Arc::clone(policy.records().get(&opaque.key())?);
@@ -138,8 +138,8 @@ mod tests {
 
     use super::*;
 
-    fn site() -> Site {
-        Site { node: "a".into(), node_id: 1, seed: 2, packet_bytes_max: 1_000 }
+    fn site() -> ValidatorContext {
+        ValidatorContext { node: "a".into(), node_id: 1, seed: 2, packet_bytes_max: 1_000 }
     }
 
     fn policy(serial: u64, sources: &[(&str, &str)]) -> Policy {

@@ -3,19 +3,19 @@
 //! A worker confirms a policy only once it has that policy's schemas, so a starting broker's
 //! listeners stay closed until they are compiled.
 
-mod births;
 mod compiled;
+mod sparkplug_births;
 mod status;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_admin_api::SchemaFailure;
-use broker_cluster::feeds::{Gates, Judge};
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::feeds::{Validator, ValidatorFactory};
+use broker_cluster::raft::RaftGroup;
 use broker_core::feed::FeedError;
-use broker_gate::Site;
 use broker_schema::Schemas;
+use broker_validation::ValidatorContext;
 use tokio::sync::watch;
 
 use crate::STACK_BYTES;
@@ -27,9 +27,9 @@ const LOG_PAUSE: Duration = Duration::from_secs(5);
 
 /// The compiled schemas. Cheap to clone. The default has none.
 #[derive(Clone, Default)]
-pub struct InForce(watch::Sender<Arc<Compiled>>);
+pub struct ActiveSchemas(watch::Sender<Arc<Compiled>>);
 
-impl InForce {
+impl ActiveSchemas {
     /// Subscribes to changes.
     pub fn watch(&self) -> watch::Receiver<Arc<Compiled>> {
         self.0.subscribe()
@@ -46,7 +46,7 @@ impl InForce {
     }
 
     /// Waits until the records that this broker has applied are compiled.
-    pub async fn settled(&self, meta: &MetaGroup) -> Schemas {
+    pub async fn settled(&self, meta: &RaftGroup) -> Schemas {
         let (mut compiled, mut policies) = (self.watch(), meta.policy());
         loop {
             let policy = Arc::clone(&policies.borrow_and_update().policy);
@@ -63,20 +63,21 @@ impl InForce {
     }
 
     /// The validators for messages that do not enter through a worker.
-    pub fn gates(&self, meta: &MetaGroup) -> Gates {
+    pub fn gates(&self, meta: &RaftGroup) -> ValidatorFactory {
         let (compiled, policies) = (self.watch(), meta.policy());
         Arc::new(move || {
             let policy = Arc::clone(&policies.borrow().policy);
             let current = Arc::clone(&compiled.borrow());
             let gate =
                 current.covers(&policy).then(|| current.gate()).ok_or(FeedError::Compiling)?;
-            Ok(gate.map(|mut gate| -> Judge { Box::new(move |arrival, _| gate.decide(arrival)) }))
+            Ok(gate
+                .map(|mut gate| -> Validator { Box::new(move |arrival, _| gate.decide(arrival)) }))
         })
     }
 
     /// Compiles the records whenever they change, until it is dropped. A task of the main thread.
-    pub async fn follow(self, meta: MetaGroup, site: Site) {
-        let births = Arc::new(births::RetainedBirths(meta.retained()));
+    pub async fn follow(self, meta: RaftGroup, site: ValidatorContext) {
+        let births = Arc::new(sparkplug_births::RetainedBirths(meta.retained()));
         self.0.send_replace(Arc::new(Compiled::reading(births)));
         let mut policies = meta.policy();
         loop {
@@ -119,5 +120,5 @@ impl InForce {
 
 /// The name of the queue of a schema's flagged messages.
 pub(crate) fn review_feed(schema: &str) -> String {
-    format!("{}{schema}", broker_core::gate::REVIEW_FEED_PREFIX)
+    format!("{}{schema}", broker_core::validation::REVIEW_FEED_PREFIX)
 }

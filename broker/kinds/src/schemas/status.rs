@@ -2,20 +2,20 @@
 
 use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus};
 use broker_cluster::feeds::Feeds;
-use broker_cluster::meta::MetaGroup;
+use broker_cluster::raft::RaftGroup;
 use broker_config::FailureAction;
 use broker_core::cluster_state::Feature;
 
 use super::compiled::Entry;
-use super::{InForce, review_feed};
+use super::{ActiveSchemas, review_feed};
 use crate::queues::queue_status;
 
-impl InForce {
+impl ActiveSchemas {
     /// Lists schemas by name, each with only its latest failure to keep the report small. `only`
     /// selects one schema, with all its recent failures.
     pub(crate) fn status(
         &self,
-        meta: &MetaGroup,
+        meta: &RaftGroup,
         feeds: &Feeds,
         only: Option<&str>,
     ) -> Vec<IntegrationStatus> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker_config::ModuleFile;
-use broker_extension::ModuleFacts;
+use broker_extension::ModuleMetadata;
 
 use super::*;
 
@@ -19,7 +19,7 @@ impl DeclaredKind for ExtensionRecord {
         let mut records = BTreeMap::new();
         for (spec, module) in &file.extensions {
             let Some(ModuleFile { bytes, hooks }) = module else { continue };
-            let facts = ModuleFacts::of(bytes, hooks.clone());
+            let facts = ModuleMetadata::of(bytes, hooks.clone());
             let all =
                 facts.pieces(bytes)?.into_iter().chain([Opaque::of(&Self::new(spec, facts))?]);
             records.extend(all.map(|record| (record.key(), record)));

@@ -13,9 +13,9 @@ use broker_admin_api::{Problem, ProblemSubject as Subject};
 use broker_config::Integrations as File;
 use broker_core::feed::FeedSpec;
 use broker_extension::ExtensionRecord;
-use broker_pipeline::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
+use broker_integration_spec::{BridgeRecord, RuleRecord, SinkRecord, StreamRecord};
 use broker_policy::{Policy, Record};
-use broker_problems::{Facts, cause, problem};
+use broker_problems::{HealthInputs, cause, problem};
 use broker_records::{InvalidOpaque, Opaque, RecordKey};
 use broker_schema::SchemaRecord;
 
@@ -98,7 +98,7 @@ pub(crate) fn plan(policy: &Policy, file: &File) -> Plan {
 }
 
 /// The failures and the warnings of all declared objects in the cluster.
-pub fn problems(facts: &Facts<'_>) -> [Vec<Problem>; 2] {
+pub fn problems(facts: &HealthInputs<'_>) -> [Vec<Problem>; 2] {
     let all = &Status::merge(facts.statuses.iter().flat_map(|broker| &broker.integrations));
     let of = |kind: IntegrationKind| all.iter().filter(move |status| status.kind == kind);
     let failures = each_kind!(K => Vec::from_iter(of(K::ID.0).filter_map(K::failure)));

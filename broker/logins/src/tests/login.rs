@@ -3,16 +3,16 @@
 use broker_policy::RefusalReason::{
     CredentialExpired, SourceUnavailable, UnknownUser, WrongPassword,
 };
-use broker_policy::outside::{LoginEnd, OutsideUser};
+use broker_policy::external_user::{ExternalUser, LoginEnd};
 use broker_policy::{PasswordHash, Quotas};
 
 use super::{source, user};
-use crate::Finding::{NotMine, Refused, Unavailable};
-use crate::{Chain, Finding, Identity, Lease, Reply, UnusableIdentity, User};
+use crate::LoginResult::{NotMine, Refused, Unavailable};
+use crate::{Chain, Identity, Lease, LoginResult, Reply, UnusableIdentity, User};
 
 #[test]
 fn the_first_source_that_knows_the_user_or_fails_decides() {
-    let ann = || Finding::User(user("ann", &[]));
+    let ann = || LoginResult::User(user("ann", &[]));
     for (findings, goes_on, expected) in [
         ([NotMine, ann()], false, Ok(())),
         ([NotMine, NotMine], false, Err(UnknownUser)),
@@ -31,7 +31,7 @@ fn the_first_source_that_knows_the_user_or_fails_decides() {
 #[test]
 fn reserved_groups_are_left_out_and_the_sources_own_are_added() {
     let ann = user("ann", &["z", "$user:bob", "k8s:anonymous", "", "a\0b", "/a + #", "z"]);
-    assert_eq!(OutsideUser::of(&ann.stored_name).unwrap().groups, ["/a + #", "devices", "z"]);
+    assert_eq!(ExternalUser::of(&ann.stored_name).unwrap().groups, ["/a + #", "devices", "z"]);
 }
 
 #[test]
@@ -65,10 +65,10 @@ fn only_the_same_identity_renews_a_lease() {
     let ann = user("ann", &["a", "b"]);
     let hash = PasswordHash::pbkdf2_sha512(b"new", &[1; 16], 1).ok();
     for (finding, expected) in [
-        (Finding::User(user("ann", &["b", "a"])), Ok(())),
-        (Finding::User(user("ann", &["a"])), Err(LoginEnd::Changed)),
-        (Finding::User(restricted()), Err(LoginEnd::Changed)),
-        (Finding::User(User { hash, ..ann.clone() }), Err(LoginEnd::Revoked)),
+        (LoginResult::User(user("ann", &["b", "a"])), Ok(())),
+        (LoginResult::User(user("ann", &["a"])), Err(LoginEnd::Changed)),
+        (LoginResult::User(restricted()), Err(LoginEnd::Changed)),
+        (LoginResult::User(User { hash, ..ann.clone() }), Err(LoginEnd::Revoked)),
         (NotMine, Err(LoginEnd::Revoked)),
         (Refused(CredentialExpired), Err(LoginEnd::Expired)),
     ] {

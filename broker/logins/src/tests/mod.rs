@@ -3,20 +3,20 @@
 mod login;
 mod scheduler;
 
-use broker_config::{FileSource, RawSource, Source};
+use broker_config::{FileSource, ProviderConfig, RawProvider};
 
 use crate::{Identity, User};
 
 /// Keeps answers for 60 s and refusals for 10 s, three of each. Takes two requests at a time.
-fn source() -> Source {
-    let raw = RawSource {
+fn source() -> ProviderConfig {
+    let raw = RawProvider {
         name: "registry".into(),
         cache_entries_max: Some(3),
         requests_max: Some(2),
         grace_seconds: Some(100),
         groups: vec!["devices".into()],
         file: Some(FileSource { path: "/passwords".into(), ..FileSource::default() }),
-        ..RawSource::default()
+        ..RawProvider::default()
     };
     raw.try_into().unwrap()
 }

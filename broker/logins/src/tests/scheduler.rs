@@ -4,12 +4,15 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::{source, user};
-use crate::Finding::{NotMine, Unavailable};
-use crate::breaker::{FAILURES_MAX, PAUSE_MILLIS};
+use crate::LoginResult::{NotMine, Unavailable};
+use crate::circuit_breaker::{FAILURES_MAX, PAUSE_MILLIS};
 use crate::scheduler::{QUESTIONS_PER_USER_MAX, WAITING_BYTES_MAX};
-use crate::{Finding, Key, Keys, Proof, Query, Question, Reply, Scheduler, Traits, Waiter};
+use crate::{
+    CredentialCheck, Key, Keys, LoginResult, ProviderRequest, ProviderTraits, Query, Reply,
+    Scheduler, Waiter,
+};
 
-type Client = Rc<RefCell<Option<Finding>>>;
+type Client = Rc<RefCell<Option<LoginResult>>>;
 
 impl Waiter for Client {
     fn is_gone(&self) -> bool {
@@ -22,22 +25,26 @@ impl Waiter for Client {
 }
 
 fn query_of(
-    proof: Proof,
+    proof: CredentialCheck,
     uses_client_id: bool,
     [username, client_id, password]: [&str; 3],
 ) -> Query {
     let password = Some(password.as_bytes().to_vec().into());
-    let question =
-        Question { username: username.into(), client_id: client_id.into(), password, access: None };
-    Keys::new([7; 64], Traits { proof, uses_client_id }).login(&question).unwrap()
+    let question = ProviderRequest {
+        username: username.into(),
+        client_id: client_id.into(),
+        password,
+        access: None,
+    };
+    Keys::new([7; 64], ProviderTraits { proof, uses_client_id }).login(&question).unwrap()
 }
 
 fn query(name: &str) -> Query {
-    query_of(Proof::Password, false, [name, "c", "secret"])
+    query_of(CredentialCheck::Password, false, [name, "c", "secret"])
 }
 
-fn found(name: &str) -> Finding {
-    Finding::User(user(name, &[]))
+fn found(name: &str) -> LoginResult {
+    LoginResult::User(user(name, &[]))
 }
 
 impl Scheduler<Client> {
@@ -51,7 +58,7 @@ impl Scheduler<Client> {
         std::iter::from_fn(|| self.next_question(now)).map(|(key, _)| key).collect()
     }
 
-    fn exchange(&mut self, now: u64, name: &str, finding: Finding) {
+    fn exchange(&mut self, now: u64, name: &str, finding: LoginResult) {
         let _client = self.arrive(now, &query(name));
         assert_eq!(self.sent(now), [query(name).key]);
         self.answered(now, query(name).key, Reply { finding, asked_at: now });
@@ -65,24 +72,28 @@ impl Scheduler<Client> {
 #[test]
 fn a_key_depends_on_exactly_what_the_source_reads() {
     for (proof, uses_client_id, other, is_same) in [
-        (Proof::StoredHash, false, ["ann", "d", "guess"], true),
-        (Proof::StoredHash, true, ["ann", "d", "secret"], false),
-        (Proof::PasswordAndLookUp, false, ["ann", "c", "guess"], false),
-        (Proof::Password, false, ["anns", "c", "ecret"], false),
-        (Proof::Token, false, ["ann", "c", "guess"], false),
+        (CredentialCheck::StoredHash, false, ["ann", "d", "guess"], true),
+        (CredentialCheck::StoredHash, true, ["ann", "d", "secret"], false),
+        (CredentialCheck::PasswordAndLookUp, false, ["ann", "c", "guess"], false),
+        (CredentialCheck::Password, false, ["anns", "c", "ecret"], false),
+        (CredentialCheck::Token, false, ["ann", "c", "guess"], false),
     ] {
         let one = query_of(proof, uses_client_id, ["ann", "c", "secret"]);
         assert_eq!(one.key == query_of(proof, uses_client_id, other).key, is_same, "{other:?}");
-        assert_eq!(one.question.password.is_none(), proof == Proof::StoredHash);
+        assert_eq!(one.question.password.is_none(), proof == CredentialCheck::StoredHash);
     }
 }
 
 #[test]
 fn a_login_without_a_password_never_becomes_a_look_up() {
-    let question = Question { username: "ann".into(), ..Question::default() };
-    for proof in [Proof::StoredHash, Proof::PasswordAndLookUp, Proof::Password] {
+    let question = ProviderRequest { username: "ann".into(), ..ProviderRequest::default() };
+    for proof in
+        [CredentialCheck::StoredHash, CredentialCheck::PasswordAndLookUp, CredentialCheck::Password]
+    {
         assert!(
-            Keys::new([7; 64], Traits { proof, uses_client_id: false }).login(&question).is_none()
+            Keys::new([7; 64], ProviderTraits { proof, uses_client_id: false })
+                .login(&question)
+                .is_none()
         );
     }
 }
@@ -90,8 +101,10 @@ fn a_login_without_a_password_never_becomes_a_look_up() {
 #[test]
 fn an_empty_password_never_finds_the_answer_to_a_look_up() {
     let password = Some(Vec::<u8>::new().into());
-    let question = Question { username: "ann".into(), password, ..Question::default() };
-    let traits = Traits { proof: Proof::PasswordAndLookUp, uses_client_id: false };
+    let question =
+        ProviderRequest { username: "ann".into(), password, ..ProviderRequest::default() };
+    let traits =
+        ProviderTraits { proof: CredentialCheck::PasswordAndLookUp, uses_client_id: false };
     assert!(Keys::new([7; 64], traits).login(&question).is_none());
 }
 
@@ -109,7 +122,9 @@ fn ten_thousand_clients_of_one_user_share_one_question() {
 #[test]
 fn one_users_passwords_take_turns_and_delay_nobody_else() {
     let mut scheduler = Scheduler::new(&source());
-    let guess = |number: usize| query_of(Proof::Password, false, ["ann", "c", &number.to_string()]);
+    let guess = |number: usize| {
+        query_of(CredentialCheck::Password, false, ["ann", "c", &number.to_string()])
+    };
     let guesses: Vec<_> =
         (0..=QUESTIONS_PER_USER_MAX).map(|n| scheduler.arrive(0, &guess(n))).collect();
     assert_eq!(scheduler.arrive(0, &query("ann")).take(), Some(Unavailable));

@@ -3,9 +3,9 @@
 //! Callers append to a bounded queue, so a slow log consumer never blocks them.
 
 mod filter;
-mod limit;
-mod place;
+mod output;
 mod queue;
+mod rate_limit;
 mod time;
 
 use std::error::Error;
@@ -21,9 +21,9 @@ use tracing_subscriber::layer::{Layered, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer, Registry};
 
-pub use limit::LineLimit;
-use place::Places;
-use queue::{Entrance, Queue};
+use output::Outputs;
+use queue::{Queue, QueueWriter};
+pub use rate_limit::LogRateLimit;
 use time::Clock;
 
 /// At exit, how long the log output may stall before the remaining lines are discarded.
@@ -54,7 +54,7 @@ pub fn is_before_start(millis: u64) -> bool {
 /// Starts logging. `RUST_LOG` overrides the configured level. Later calls have no effect.
 pub fn start(log: &Log) {
     STARTED.get_or_init(|| (SystemTime::now(), Instant::now()));
-    let (places, failed) = Places::open(log);
+    let (places, failed) = Outputs::open(log);
     if places.is_empty() {
         return;
     }
@@ -65,7 +65,7 @@ pub fn start(log: &Log) {
         return tracing::debug!("logging is already initialised");
     }
     let thread = std::thread::Builder::new().name("logging".to_owned()).stack_size(STACK_BYTES);
-    if let Err(error) = thread.spawn(move || place::write(&QUEUE, places)) {
+    if let Err(error) = thread.spawn(move || output::write(&QUEUE, places)) {
         let _ = writeln!(std::io::stderr(), "cannot start the logging thread: {error}");
         return;
     }
@@ -81,11 +81,11 @@ pub fn start(log: &Log) {
 type Filtered = Layered<EnvFilter, Registry>;
 
 /// Builds the layer that formats events.
-fn lines(log: &Log, places: &Places) -> Box<dyn Layer<Filtered> + Send + Sync> {
+fn lines(log: &Log, places: &Outputs) -> Box<dyn Layer<Filtered> + Send + Sync> {
     // Use colours only if a terminal is the sole destination.
     let is_terminal = places.are_only_stderr() && std::io::stderr().is_terminal();
     let is_timed = log.time_format.as_deref() != Some("") && !places.are_only_syslog();
-    let plain = layer::<Filtered>().with_ansi(is_terminal).with_writer(Entrance(&QUEUE));
+    let plain = layer::<Filtered>().with_ansi(is_terminal).with_writer(QueueWriter(&QUEUE));
     match (log.format, is_timed) {
         (LogFormat::Json, true) => {
             plain.json().flatten_event(true).with_timer(Clock::new(log)).boxed()
@@ -138,9 +138,9 @@ fn report_panics() {
 
 /// Displays an error and its source chain on one line.
 #[derive(Debug)]
-pub struct Chain<'a>(pub &'a dyn Error);
+pub struct ErrorChain<'a>(pub &'a dyn Error);
 
-impl fmt::Display for Chain<'_> {
+impl fmt::Display for ErrorChain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)?;
         let mut cause = self.0.source();

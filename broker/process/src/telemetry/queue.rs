@@ -69,7 +69,7 @@ impl Lines {
 
 /// Instructions that accompany a batch of lines to the writer.
 #[derive(Debug, Default)]
-pub(super) struct Errand {
+pub(super) struct WriterJob {
     /// Lines dropped since the previous batch.
     pub(super) dropped: u64,
     /// Whether to reopen the log file after this batch.
@@ -80,7 +80,7 @@ struct Waiting {
     lines: Lines,
     /// Bytes of queued audit lines.
     audit_bytes: usize,
-    errand: Errand,
+    errand: WriterJob,
     /// Whether the writer is processing a batch.
     is_writing: bool,
 }
@@ -104,7 +104,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) const fn new() -> Self {
-        let errand = Errand { dropped: 0, reopen: false };
+        let errand = WriterJob { dropped: 0, reopen: false };
         let waiting = Waiting { lines: Lines::EMPTY, audit_bytes: 0, errand, is_writing: false };
         Self {
             waiting: Mutex::new(waiting),
@@ -153,7 +153,7 @@ impl Queue {
     }
 
     /// Called by the writer after writing `lines`. Waits for the next batch.
-    pub(super) fn next(&self, lines: &mut Lines) -> Errand {
+    pub(super) fn next(&self, lines: &mut Lines) -> WriterJob {
         lines.clear();
         let mut waiting = lock(&self.waiting);
         waiting.is_writing = false;
@@ -198,9 +198,9 @@ pub(super) struct Line {
 }
 
 /// Connects the tracing subscriber to the queue.
-pub(super) struct Entrance(pub(super) &'static Queue);
+pub(super) struct QueueWriter(pub(super) &'static Queue);
 
-impl<'a> MakeWriter<'a> for Entrance {
+impl<'a> MakeWriter<'a> for QueueWriter {
     type Writer = Line;
 
     fn make_writer(&'a self) -> Line {
@@ -235,7 +235,7 @@ impl io::Write for Line {
 mod tests {
     use super::*;
 
-    fn taken(queue: &Queue) -> (Vec<String>, Errand) {
+    fn taken(queue: &Queue) -> (Vec<String>, WriterJob) {
         let mut lines = Lines::default();
         let errand = queue.next(&mut lines);
         let text = |(line, _): (&[u8], Level)| String::from_utf8(line.to_vec()).unwrap();

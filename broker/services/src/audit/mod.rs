@@ -2,8 +2,8 @@
 //!
 //! The trail itself is replicated state ([`broker_records::audit`]). `aggregate` is pure.
 
-mod tally;
+mod aggregate;
 mod task;
 
-pub use tally::{Attempt, Refused};
+pub use aggregate::{Attempt, Refused};
 pub use task::{acted, erase, log_unnumbered, looked, refused, run};

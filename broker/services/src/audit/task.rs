@@ -6,12 +6,12 @@ use std::mem::take;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use broker_records::audit::{AuditEntry, Erasure, Note, TrailChange};
+use broker_records::audit::{AuditEntry, AuditNote, Erasure, TrailChange};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::tally::{Refused, Tally};
-use broker_cluster::meta::MetaGroup;
+use super::aggregate::{Refused, Tally};
+use broker_cluster::raft::RaftGroup;
 use broker_cluster::records::log;
 use broker_cluster::records::{Records, RecordsError};
 use broker_cluster::threads::Clock;
@@ -28,9 +28,9 @@ const LOOK_PAUSE: Duration = Duration::from_secs(60);
 
 /// Process-wide, like the logger.
 static TALLY: Mutex<Tally> = Mutex::new(Tally::new());
-static ACTIONS: Mutex<Vec<Note>> = Mutex::new(Vec::new());
+static ACTIONS: Mutex<Vec<AuditNote>> = Mutex::new(Vec::new());
 /// Recently audited reads, oldest first. There are at most [`ACTIONS_MAX`].
-static LOOKS: Mutex<VecDeque<(Instant, Note)>> = Mutex::new(VecDeque::new());
+static LOOKS: Mutex<VecDeque<(Instant, AuditNote)>> = Mutex::new(VecDeque::new());
 static IS_NOT_EMPTY: Notify = Notify::const_new();
 
 /// Records a rejection. Callable from any thread, and never waits for IO.
@@ -43,10 +43,10 @@ pub fn refused(refused: Refused<'_>) {
 }
 
 /// Records an action without waiting for a quorum. Repeats within one tick share an entry.
-pub fn acted(note: Note) {
+pub fn acted(note: AuditNote) {
     let (note, mut actions) = (note.bounded(), lock(&ACTIONS));
     if let Some(last) = actions.last_mut()
-        && *last == (Note { count: last.count, ..note.clone() })
+        && *last == (AuditNote { count: last.count, ..note.clone() })
     {
         last.count += note.count;
         return;
@@ -59,7 +59,7 @@ pub fn acted(note: Note) {
 }
 
 /// Records a paginated read once. An entry per page would evict the rest of the trail.
-pub fn looked(note: Note) {
+pub fn looked(note: AuditNote) {
     let mut looks = lock(&LOOKS);
     looks.retain(|(at, _)| at.elapsed() < LOOK_PAUSE);
     if looks.iter().all(|(_, known)| *known != note) {
@@ -76,7 +76,7 @@ pub async fn erase(records: &Records, erasure: Erasure) -> Result<(), RecordsErr
     commit(records, TrailChange { notes: take_all(), erasures: vec![erasure] }).await
 }
 
-fn take_all() -> Vec<Note> {
+fn take_all() -> Vec<AuditNote> {
     let mut notes = take(&mut *lock(&ACTIONS));
     notes.extend(lock(&TALLY).take());
     notes
@@ -91,12 +91,12 @@ async fn commit(records: &Records, change: TrailChange) -> Result<(), RecordsErr
 
 /// Runs until it is dropped. A stand-alone broker without a console only logs refusals and actions:
 /// nothing shows them there, so they are not worth a write to its disk.
-pub async fn run(meta: MetaGroup, only_logs: bool) {
-    let _rest = LogsTheRest;
+pub async fn run(meta: RaftGroup, only_logs: bool) {
+    let _rest = FlushOnDrop;
     tokio::join!(commit_notes(&meta, only_logs), erase_names(Records::new(meta.clone())));
 }
 
-async fn commit_notes(meta: &MetaGroup, only_logs: bool) {
+async fn commit_notes(meta: &RaftGroup, only_logs: bool) {
     let records = Records::new(meta.clone());
     loop {
         if lock(&TALLY).is_empty() {
@@ -143,14 +143,14 @@ fn now_millis() -> u64 {
 }
 
 /// Logs entries that are not stored in the trail.
-pub fn log_unnumbered(notes: Vec<Note>) {
+pub fn log_unnumbered(notes: Vec<AuditNote>) {
     for note in notes {
         log(&AuditEntry { number: 0, time_millis: now_millis(), note, erasures: BTreeMap::new() });
     }
 }
 
 /// Logs the notes of a commit that fails or is cancelled.
-struct Uncommitted(Vec<Note>);
+struct Uncommitted(Vec<AuditNote>);
 
 impl Drop for Uncommitted {
     fn drop(&mut self) {
@@ -159,9 +159,9 @@ impl Drop for Uncommitted {
 }
 
 /// Logs the last counts when the broker stops.
-struct LogsTheRest;
+struct FlushOnDrop;
 
-impl Drop for LogsTheRest {
+impl Drop for FlushOnDrop {
     fn drop(&mut self) {
         log_unnumbered(take_all());
     }

@@ -7,9 +7,9 @@ use broker_admin_api::ReloadError;
 use broker_config::Enrolment;
 use zeroize::Zeroizing;
 
-use super::authority::Authority;
+use super::ca::EnrolmentCa;
 use super::tokens::Tokens;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 use broker_process::text_file::read_text;
 use broker_tls::enrolment::{Anchors, Mark, note_dates, read_pair};
 use broker_tls::{TlsError, TlsStore};
@@ -75,7 +75,7 @@ impl<T> Reload for Watched<T> {
         let read = read.map(|value| self.value = Some(value));
         let error = read.as_ref().err();
         let at = tls.clock().unix();
-        self.error = error.map(|error| ReloadError { message: Chain(error).to_string(), at });
+        self.error = error.map(|error| ReloadError { message: ErrorChain(error).to_string(), at });
         read
     }
 
@@ -91,7 +91,7 @@ impl<T> Reload for Watched<T> {
 
 /// All files. A value is `Some(None)` where the configuration names no file.
 pub(super) struct Files {
-    pub(super) authority: Watched<Authority>,
+    pub(super) authority: Watched<EnrolmentCa>,
     pub(super) previous: Watched<Option<Anchors>>,
     pub(super) factory: Watched<Option<Anchors>>,
     pub(super) tokens: Watched<Tokens>,
@@ -157,13 +157,13 @@ impl Files {
 }
 
 fn tell(error: &EnrolmentFileError) {
-    let error = Chain(error).to_string();
+    let error = ErrorChain(error).to_string();
     tracing::error!(error, "cannot reload an enrolment file; the previous one stays in use");
 }
 
-fn authority(config: &Enrolment, tls: &TlsStore) -> Result<Authority, EnrolmentFileError> {
+fn authority(config: &Enrolment, tls: &TlsStore) -> Result<EnrolmentCa, EnrolmentFileError> {
     let path = &config.ca_certificate;
-    Authority::new(read_pair(path, &config.ca_key)?, tls.clock().unix())
+    EnrolmentCa::new(read_pair(path, &config.ca_key)?, tls.clock().unix())
         .inspect(|authority| note_dates(tls, path, &authority.chain))
         .map_err(|reason| EnrolmentFileError::Authority { path: path.clone(), reason })
 }

@@ -10,7 +10,7 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use zeroize::Zeroizing;
 
-use super::desk::{Desk, Peer, note_refusal};
+use super::handler::{Handler, Peer, note_refusal};
 use super::refusal::Refusal;
 use super::registrar::Operation;
 use broker_process::sync::lock;
@@ -25,7 +25,7 @@ const CERTIFICATES: &str = "application/pkcs7-mime";
 const ISSUED: &str = "application/pkcs7-mime; smime-type=certs-only";
 
 pub(super) async fn answer(
-    desk: &Mutex<Desk>,
+    desk: &Mutex<Handler>,
     peer: &Peer,
     request: Request<Incoming>,
 ) -> Response<String> {
@@ -60,7 +60,7 @@ pub(super) async fn answer(
 }
 
 async fn issue(
-    desk: &Mutex<Desk>,
+    desk: &Mutex<Handler>,
     operation: Operation,
     peer: &Peer,
     token: Option<&[u8]>,

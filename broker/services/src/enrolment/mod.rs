@@ -3,9 +3,9 @@
 //! Layer: beside the admin API, on its own thread. `registrar`, `tokens`, `request` and `pkcs7` are
 //! pure. `handler` uses them to process a request, and `serve` owns the sockets.
 
-mod authority;
-mod desk;
+mod ca;
 mod files;
+mod handler;
 mod http;
 mod pkcs7;
 mod refusal;
@@ -18,7 +18,7 @@ mod tokens;
 
 pub use files::EnrolmentFileError;
 pub use refusal::Refusal;
-pub use registrar::{Applicant, Grant, Now, Operation, Registrar, Shown};
+pub use registrar::{Applicant, Grant, Now, Operation, PresentedCert, Registrar};
 pub use report::{Report, report};
 pub use serve::{Endpoint, EndpointError};
 pub use tokens::Tokens;

@@ -31,7 +31,7 @@ pub enum Operation {
 
 /// The client certificate of a connection, after its verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Shown {
+pub enum PresentedCert {
     /// No certificate was presented.
     Nothing,
     /// A valid certificate of a factory CA, with this name.
@@ -49,7 +49,7 @@ pub struct Applicant<'a> {
     /// The token that it sends.
     pub token: Option<&'a [u8]>,
     /// The certificate that it presents.
-    pub certificate: Shown,
+    pub certificate: PresentedCert,
 }
 
 /// A device's verified credential.
@@ -105,10 +105,10 @@ impl Registrar {
     ) -> Result<Grant, Refusal> {
         let token = applicant.token.filter(|_| operation == Operation::Enrol);
         let token = match (applicant.certificate, operation, token) {
-            (Shown::Enrolled(name), ..) => return Ok(Grant::Renewal(name)),
-            (Shown::Factory(name), Operation::Enrol, _) => return Ok(Grant::Factory(name)),
+            (PresentedCert::Enrolled(name), ..) => return Ok(Grant::Renewal(name)),
+            (PresentedCert::Factory(name), Operation::Enrol, _) => return Ok(Grant::Factory(name)),
             (_, _, Some(token)) => token,
-            (Shown::Refused(reason), ..) => return Err(Refusal::Certificate(reason)),
+            (PresentedCert::Refused(reason), ..) => return Err(Refusal::Certificate(reason)),
             (_, Operation::Reenrol, None) => return Err(Refusal::NotEnrolled),
             (_, Operation::Enrol, None) => return Err(Refusal::NoCredentials),
         };

@@ -16,8 +16,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use super::desk::{Desk, Peer};
 use super::files::{EnrolmentFileError, Files};
+use super::handler::{Handler, Peer};
 use super::http::answer;
 use crate::http::{ConnectionError, RequestPermit, serve};
 use crate::side_thread;
@@ -80,7 +80,7 @@ impl Endpoint {
         records: Option<Records>,
     ) -> io::Result<SocketAddr> {
         let connections_max = self.config.limits.connections as usize;
-        let desk = Desk::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
+        let desk = Handler::new(self.config, self.files, Arc::clone(tls), gate.clone(), records);
         let desk = Mutex::new(desk);
         let shared = Shared { desk, tls: Arc::clone(tls), is_tls13_only: self.is_tls13_only };
         let shared = Arc::new(shared);
@@ -98,12 +98,12 @@ impl Endpoint {
 
 /// The state shared by all connections.
 struct Shared {
-    desk: Mutex<Desk>,
+    desk: Mutex<Handler>,
     tls: Arc<TlsStore>,
     is_tls13_only: bool,
 }
 
-async fn watch(desk: &Mutex<Desk>) {
+async fn watch(desk: &Mutex<Handler>) {
     loop {
         tokio::time::sleep(WATCH_INTERVAL).await;
         lock(desk).reload();

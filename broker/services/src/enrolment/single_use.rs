@@ -13,12 +13,12 @@ const LEVEL_TOO_LOW: Refusal = Refusal::Unavailable(
 );
 
 /// A use of a token that has yet to be committed.
-pub(super) struct Use {
+pub(super) struct TokenUse {
     records: Records,
     token: SpentToken,
 }
 
-impl Use {
+impl TokenUse {
     /// Rejects a token already known to be spent, before any signing or commit.
     pub(super) fn begin(records: Option<&Records>, token: SpentToken) -> Result<Self, Refusal> {
         let used = Self { records: records.ok_or(NOT_RECORDED)?.clone(), token };

@@ -3,42 +3,42 @@
 //! Layer: below the workers and the admin API. IO; `broker_logins` makes the decisions. Workers
 //! read the cache directly. Requests run on the `login` thread, which starts only if needed.
 
-mod accepted;
-mod hashes;
+mod hash_limiter;
 mod password;
+mod provider;
 mod remote;
-mod source;
+mod revalidation;
 mod start;
-mod topics;
+mod topic_acl;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use broker_config::{SourceKind, TokenFrom};
+use broker_config::{ProviderKind, TokenFrom};
 use broker_core::cluster_state::Feature;
-use broker_logins::{Chain, Identity, Question, Reply, User};
+use broker_logins::{Chain, Identity, ProviderRequest, Reply, User};
 use broker_policy::RefusalReason;
-use broker_policy::outside::OutsideUser;
-use broker_process::telemetry::LineLimit;
+use broker_policy::external_user::ExternalUser;
+use broker_process::telemetry::LogRateLimit;
 use tokio::sync::watch;
 
 use broker_cluster::threads::ListenerId;
-use broker_tls::OutsideCertificate;
+use broker_tls::ExternalCertificate;
 
-use accepted::Evidence;
-pub use accepted::Login;
 pub use password::{PasswordPool, PasswordPoolError, VERIFICATIONS_MAX};
-use source::Source;
-pub use source::SourceReading;
+use provider::Provider;
+pub use provider::ProviderStats;
+use revalidation::Evidence;
+pub use revalidation::Login;
 pub use start::LoginError;
-pub use topics::TopicChecks;
+pub use topic_acl::TopicChecks;
 
 /// The broker's identity providers, in order. The default has none.
 #[derive(Default)]
 pub struct Logins {
-    sources: Vec<Arc<Source>>,
+    sources: Vec<Arc<Provider>>,
     /// `None` on a stand-alone broker, whose sessions no older broker reads.
     feature_level: Option<watch::Receiver<u16>>,
 }
@@ -52,7 +52,7 @@ impl Logins {
     /// Whether any username may be a token, because a provider accepts opaque tokens there.
     pub fn takes_any_name_as_token(&self) -> bool {
         self.configs().any(|source| {
-            matches!(&source.kind, SourceKind::Jwt(jwt) if jwt.trusts_service() && jwt.token_from == TokenFrom::Username)
+            matches!(&source.kind, ProviderKind::Jwt(jwt) if jwt.trusts_service() && jwt.token_from == TokenFrom::Username)
         })
     }
 
@@ -63,7 +63,7 @@ impl Logins {
     pub async fn by_password(
         &self,
         listener: ListenerId,
-        question: Question,
+        question: ProviderRequest,
     ) -> Result<Login, RefusalReason> {
         let mut chain = Chain::default();
         for source in &self.sources {
@@ -77,7 +77,7 @@ impl Logins {
             if let ControlFlow::Break(user) = chain.step(finding, source.config.continue_on_refusal)
             {
                 let user = user.ok_or(chain.refusal())?;
-                if OutsideUser::with_acl(&user.stored_name).is_some() {
+                if ExternalUser::with_acl(&user.stored_name).is_some() {
                     self.check_level(Feature::LoginAcls)?;
                 }
                 let login = query.key;
@@ -95,7 +95,7 @@ impl Logins {
     /// The name is invalid, or the cluster does not support external users yet.
     pub fn by_certificate(
         &self,
-        certificate: Box<OutsideCertificate>,
+        certificate: Box<ExternalCertificate>,
     ) -> Result<Login, RefusalReason> {
         self.check_level(Feature::OutsideIdentities)?;
         let source = self.source(certificate.source()).ok_or(RefusalReason::UnknownUser)?;
@@ -109,7 +109,8 @@ impl Logins {
 
     /// An older broker would end the user's session or ignore its ACL, and the replicas would differ.
     fn check_level(&self, feature: Feature) -> Result<(), RefusalReason> {
-        static TOO_LOW: LineLimit = LineLimit::new("more logins needed a higher feature level");
+        static TOO_LOW: LogRateLimit =
+            LogRateLimit::new("more logins needed a higher feature level");
         if self.feature_level.as_ref().is_none_or(|level| feature.is_in(*level.borrow())) {
             return Ok(());
         }
@@ -130,7 +131,7 @@ impl Logins {
     /// The rejection and its provider; `None` if no provider has the user.
     pub async fn look_up(
         &self,
-        question: &Question,
+        question: &ProviderRequest,
     ) -> Result<Arc<str>, Option<(RefusalReason, &str)>> {
         let name = &question.username;
         if let Some(connected) = self.sources.iter().find_map(|source| source.connected(name).pop())
@@ -154,7 +155,7 @@ impl Logins {
     }
 
     /// The configuration of each provider.
-    pub fn configs(&self) -> impl Iterator<Item = &broker_config::Source> {
+    pub fn configs(&self) -> impl Iterator<Item = &broker_config::ProviderConfig> {
         self.sources.iter().map(|source| &*source.config)
     }
 
@@ -185,11 +186,11 @@ impl Logins {
     }
 
     /// The statistics of each provider.
-    pub fn read(&self) -> Vec<(&str, SourceReading)> {
+    pub fn read(&self) -> Vec<(&str, ProviderStats)> {
         self.sources.iter().map(|source| (source.config.name.as_str(), source.read())).collect()
     }
 
-    fn source(&self, name: &str) -> Option<&Arc<Source>> {
+    fn source(&self, name: &str) -> Option<&Arc<Provider>> {
         self.sources.iter().find(|source| source.config.name == name)
     }
 }

@@ -41,7 +41,7 @@ pub struct PasswordPool {
     jobs: SyncSender<Job>,
     threads: usize,
     secret: hmac::Key,
-    remembered: Arc<Mutex<Remembered>>,
+    remembered: Arc<Mutex<SuccessCache>>,
 }
 
 impl std::fmt::Debug for PasswordPool {
@@ -60,12 +60,12 @@ struct Job {
 /// A two-generation cache. The older generation is dropped when the newer one is full, and hits are
 /// promoted to the newer one.
 #[derive(Default)]
-struct Remembered {
+struct SuccessCache {
     newer: HashSet<Fingerprint>,
     older: HashSet<Fingerprint>,
 }
 
-impl Remembered {
+impl SuccessCache {
     fn contains(&mut self, fingerprint: &Fingerprint) -> bool {
         if self.newer.contains(fingerprint) {
             return true;
@@ -95,7 +95,7 @@ impl PasswordPool {
             .map_err(|_| std::io::Error::other("cannot generate random bytes"))?;
         let (jobs, queue) = sync_channel(VERIFICATIONS_MAX);
         let queue = Arc::new(Mutex::new(queue));
-        let remembered = Arc::new(Mutex::new(Remembered::default()));
+        let remembered = Arc::new(Mutex::new(SuccessCache::default()));
         let threads = threads.max(1);
         for number in 0..threads {
             let (queue, remembered) = (Arc::clone(&queue), Arc::clone(&remembered));
@@ -148,7 +148,7 @@ impl PasswordPool {
     }
 }
 
-fn verify_all(queue: &Mutex<Receiver<Job>>, remembered: &Mutex<Remembered>) {
+fn verify_all(queue: &Mutex<Receiver<Job>>, remembered: &Mutex<SuccessCache>) {
     loop {
         // One thread at a time waits for a job, holding the queue; the others wait for the queue.
         let received = lock(queue).recv();
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn memory_is_bounded_and_keeps_what_is_used() {
-        let mut remembered = Remembered::default();
+        let mut remembered = SuccessCache::default();
         let print = |n: usize| {
             let mut print = Fingerprint::default();
             print[..8].copy_from_slice(&n.to_be_bytes());

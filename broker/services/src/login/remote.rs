@@ -3,28 +3,28 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use broker_config::Source;
+use broker_config::ProviderConfig;
+use broker_identity::Driver;
 use broker_logins::{
-    Answer, Finding, Identity, Key, Keys, Load, Proof, Query, Question, Reply, Scheduler, User,
-    Waiter,
+    CredentialCheck, Identity, Key, Keys, LoginResult, ProviderRequest, ProviderResponse, Query,
+    Reply, Scheduler, SchedulerStats, User, Waiter,
 };
 use broker_policy::{Action, RefusalReason, placeholder};
-use broker_sources::Driver;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::hashes::Hashes;
+use super::hash_limiter::HashLimiter;
 use super::unix_time;
 use broker_cluster::threads::Clock;
+use broker_process::critical;
 use broker_process::sync::lock;
-use broker_process::telemetry::LineLimit;
-use broker_process::vital;
+use broker_process::telemetry::LogRateLimit;
 
 /// Limits error texts, which may quote a server and appear in the status.
 const CAUSE_CHARS_MAX: usize = 400;
 
-static FAILED: LineLimit = LineLimit::new("more identity provider requests failed");
-static UNUSABLE: LineLimit = LineLimit::new("more identity provider entries were unusable");
+static FAILED: LogRateLimit = LogRateLimit::new("more identity provider requests failed");
+static UNUSABLE: LogRateLimit = LogRateLimit::new("more identity provider entries were unusable");
 
 /// The state shared by all providers that have a driver.
 pub(super) struct Shared {
@@ -32,7 +32,7 @@ pub(super) struct Shared {
     pub(super) thread: Handle,
     /// The secret used to derive cache keys.
     pub(super) secret: [u8; 64],
-    pub(super) hashes: Hashes,
+    pub(super) hashes: HashLimiter,
 }
 
 struct Asker(oneshot::Sender<Reply>);
@@ -50,7 +50,7 @@ impl Waiter for Asker {
 
 /// A driver behind its cache, limits and circuit breaker.
 pub(super) struct Remote {
-    config: Arc<Source>,
+    config: Arc<ProviderConfig>,
     /// The name in logs, which also covers a web service that a password file delegates to.
     logged_name: String,
     driver: Arc<Driver>,
@@ -65,13 +65,17 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn new(config: &Arc<Source>, driver: Driver, shared: &Arc<Shared>) -> Arc<Self> {
+    pub(super) fn new(
+        config: &Arc<ProviderConfig>,
+        driver: Driver,
+        shared: &Arc<Shared>,
+    ) -> Arc<Self> {
         let driver = Arc::new(driver);
         let with = |topics| {
             Arc::new(Self {
                 config: Arc::clone(config),
                 logged_name: match &config.kind {
-                    broker_config::SourceKind::File(file) if file.superuser.is_some() => {
+                    broker_config::ProviderKind::File(file) if file.superuser.is_some() => {
                         format!("{}+http", config.name)
                     }
                     _ => config.name.clone(),
@@ -88,24 +92,34 @@ impl Remote {
     }
 
     /// Builds a query that identifies a connected client by its token, or else by `name`.
-    pub(super) fn client(&self, login: &Question, name: &str, client_id: &str) -> Question {
+    pub(super) fn client(
+        &self,
+        login: &ProviderRequest,
+        name: &str,
+        client_id: &str,
+    ) -> ProviderRequest {
         let named = match self.driver.traits().proof {
-            Proof::Token => login.clone(),
-            _ => Question { username: name.to_owned(), ..Question::default() },
+            CredentialCheck::Token => login.clone(),
+            _ => ProviderRequest { username: name.to_owned(), ..ProviderRequest::default() },
         };
-        Question { client_id: client_id.to_owned(), ..named }
+        ProviderRequest { client_id: client_id.to_owned(), ..named }
     }
 
-    pub(super) fn access_query(&self, client: &Question, action: Action, topic: &str) -> Query {
+    pub(super) fn access_query(
+        &self,
+        client: &ProviderRequest,
+        action: Action,
+        topic: &str,
+    ) -> Query {
         self.keys.access(client, action, topic)
     }
 
     /// `None` if the client cannot belong to this provider.
-    pub(super) fn login_query(&self, question: &Question) -> Option<Query> {
+    pub(super) fn login_query(&self, question: &ProviderRequest) -> Option<Query> {
         self.driver.concerns(question).then(|| self.keys.login(question))?
     }
 
-    pub(super) fn look_up_query(&self, question: &Question) -> Option<Query> {
+    pub(super) fn look_up_query(&self, question: &ProviderRequest) -> Option<Query> {
         self.keys.look_up(question)
     }
 
@@ -115,7 +129,7 @@ impl Remote {
         let reply = self.ask(query, 0).await;
         // An expired cached response does not apply to a new login.
         let expired_for = match &reply.finding {
-            Finding::User(User { expires_at: Some(end), .. }) => {
+            LoginResult::User(User { expires_at: Some(end), .. }) => {
                 unix_time().checked_sub(Duration::from_secs(*end))
             }
             _ => None,
@@ -125,7 +139,7 @@ impl Remote {
         let kept = self.config.refusal_cache.min(expired_for.unwrap_or(Duration::MAX));
         let kept = u64::try_from(kept.as_millis()).unwrap_or(u64::MAX);
         let since = began.saturating_sub(kept);
-        if matches!(reply.finding, Finding::Refused(_)) && reply.asked_at < since {
+        if matches!(reply.finding, LoginResult::Refused(_)) && reply.asked_at < since {
             return self.verify(self.ask(query, since).await, password).await;
         }
         reply
@@ -133,7 +147,7 @@ impl Remote {
 
     async fn verify(&self, reply: Reply, password: &[u8]) -> Reply {
         let finding = unless_expired(reply.finding);
-        let Finding::User(User { hash: Some(hash), .. }) = &finding else {
+        let LoginResult::User(User { hash: Some(hash), .. }) = &finding else {
             return Reply { finding, ..reply };
         };
         let attempt = || self.keys.attempt(hash, password);
@@ -142,18 +156,18 @@ impl Remote {
             Some(true) => finding,
             Some(false) => {
                 lock(&self.scheduler).note_wrong(self.now(), attempt());
-                Finding::Refused(RefusalReason::WrongPassword)
+                LoginResult::Refused(RefusalReason::WrongPassword)
             }
-            None => Finding::Unavailable,
+            None => LoginResult::Unavailable,
         };
         Reply { finding, ..reply }
     }
 
     /// Looks up a user in the provider, or else in its cache, without authenticating.
-    pub(super) async fn look_up(self: &Arc<Self>, question: &Question) -> Finding {
+    pub(super) async fn look_up(self: &Arc<Self>, question: &ProviderRequest) -> LoginResult {
         unless_expired(match self.look_up_query(question) {
             Some(query) => self.ask(&query, 0).await.finding,
-            None => self.cached(&question.username).map_or(Finding::NotMine, Finding::User),
+            None => self.cached(&question.username).map_or(LoginResult::NotMine, LoginResult::User),
         })
     }
 
@@ -170,31 +184,33 @@ impl Remote {
             self.send_questions(&mut scheduler);
             reply
         };
-        reply.await.unwrap_or(Reply { finding: Finding::Unavailable, asked_at: now })
+        reply.await.unwrap_or(Reply { finding: LoginResult::Unavailable, asked_at: now })
     }
 
     fn send_questions(self: &Arc<Self>, scheduler: &mut Scheduler<Asker>) {
         let asked_at = self.now();
         while let Some((key, question)) = scheduler.next_question(asked_at) {
             let remote = Arc::clone(self);
-            self.shared.thread.spawn(vital::task("login", async move {
+            self.shared.thread.spawn(critical::task("login", async move {
                 let answer = Box::pin(remote.request(&question)).await;
                 remote.answered(key, Reply { finding: remote.check(&question, answer), asked_at });
             }));
         }
     }
 
-    async fn request(&self, question: &Question) -> Answer {
+    async fn request(&self, question: &ProviderRequest) -> ProviderResponse {
         let (timeout, asked) =
             (self.config.timeout, self.driver.ask(question, unix_time().as_secs()));
         tokio::time::timeout(timeout, asked).await.unwrap_or_else(|_| {
-            Answer::Unavailable(format!("no response within {} ms", timeout.as_millis()))
+            ProviderResponse::Unavailable(format!("no response within {} ms", timeout.as_millis()))
         })
     }
 
-    fn check(&self, question: &Question, answer: Answer) -> Finding {
+    fn check(&self, question: &ProviderRequest, answer: ProviderResponse) -> LoginResult {
         *lock(&self.failure) = match &answer {
-            Answer::Unavailable(cause) => Some(cause.chars().take(CAUSE_CHARS_MAX).collect()),
+            ProviderResponse::Unavailable(cause) => {
+                Some(cause.chars().take(CAUSE_CHARS_MAX).collect())
+            }
             _ => None,
         };
         let source = self.logged_name.as_str();
@@ -210,19 +226,19 @@ impl Remote {
             User::new(&self.config, identity, hash).map_err(|error| error.to_string())
         };
         let user = match answer {
-            Answer::Accepted(identity) => user(identity, None),
-            Answer::Hash(hash, identity) => user(identity, Some(hash)),
-            Answer::Unusable(error) => Err(error),
-            Answer::NotMine => return Finding::NotMine,
-            Answer::Refused(refusal) => return Finding::Refused(refusal.into()),
-            Answer::Unavailable(error) => {
+            ProviderResponse::Accepted(identity) => user(identity, None),
+            ProviderResponse::Hash(hash, identity) => user(identity, Some(hash)),
+            ProviderResponse::Unusable(error) => Err(error),
+            ProviderResponse::NotMine => return LoginResult::NotMine,
+            ProviderResponse::Refused(refusal) => return LoginResult::Refused(refusal.into()),
+            ProviderResponse::Unavailable(error) => {
                 if FAILED.allows_one() {
                     tracing::warn!(source, error, "an identity provider request failed");
                 }
-                return Finding::Unavailable;
+                return LoginResult::Unavailable;
             }
         };
-        user.map(Finding::User).unwrap_or_else(|error| {
+        user.map(LoginResult::User).unwrap_or_else(|error| {
             if UNUSABLE.allows_one() {
                 // The username may be a token.
                 let username =
@@ -234,7 +250,7 @@ impl Remote {
                     "an identity provider returned an unusable entry"
                 );
             }
-            Finding::Refused(RefusalReason::UnusableIdentity)
+            LoginResult::Refused(RefusalReason::UnusableIdentity)
         })
     }
 
@@ -273,7 +289,7 @@ impl Remote {
         own.or_else(|| self.topics.as_ref()?.failure())
     }
 
-    pub(super) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> SchedulerStats {
         let own = lock(&self.scheduler).load();
         own + self.topics.as_ref().map(|topics| topics.load()).unwrap_or_default()
     }
@@ -283,10 +299,10 @@ impl Remote {
     }
 }
 
-fn unless_expired(finding: Finding) -> Finding {
+fn unless_expired(finding: LoginResult) -> LoginResult {
     match finding {
-        Finding::User(user) if user.has_expired(unix_time().as_secs()) => {
-            Finding::Refused(RefusalReason::CredentialExpired)
+        LoginResult::User(user) if user.has_expired(unix_time().as_secs()) => {
+            LoginResult::Refused(RefusalReason::CredentialExpired)
         }
         finding => finding,
     }

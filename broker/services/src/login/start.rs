@@ -4,14 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use broker_config::Config;
-use broker_sources::{Driver, SetupError};
+use broker_identity::{Driver, SetupError};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tokio::runtime::Builder;
 use tokio::sync::watch;
 
-use super::hashes::Hashes;
+use super::hash_limiter::HashLimiter;
+use super::provider::Provider;
 use super::remote::{Remote, Shared};
-use super::source::Source;
 use super::{Logins, PasswordPool};
 use broker_cluster::threads::Clock;
 
@@ -54,7 +54,7 @@ impl Logins {
             let remote = driver
                 .zip(shared.as_ref())
                 .map(|(driver, shared)| Remote::new(&source, driver, shared));
-            Arc::new(Source::new(source, clock, listeners, remote))
+            Arc::new(Provider::new(source, clock, listeners, remote))
         });
         let feature_level = config.cluster.is_some().then_some(feature_level);
         Ok(Self { sources: sources.collect(), feature_level })
@@ -72,5 +72,5 @@ fn start_thread(clock: Clock, passwords: &Arc<PasswordPool>) -> io::Result<Arc<S
     std::thread::Builder::new()
         .name("login".to_owned())
         .spawn(move || runtime.block_on(std::future::pending::<()>()))?;
-    Ok(Arc::new(Shared { clock, thread, secret, hashes: Hashes::new(Arc::clone(passwords)) }))
+    Ok(Arc::new(Shared { clock, thread, secret, hashes: HashLimiter::new(Arc::clone(passwords)) }))
 }

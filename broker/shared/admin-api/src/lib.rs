@@ -11,51 +11,64 @@
 //! - Every response with status 400 or higher contains an [`ErrorBody`].
 //! - Timestamps are Unix seconds; digests and fingerprints are lower-case hexadecimal.
 
-mod access;
+mod access_check;
+mod access_control;
+mod aggregated;
 mod audit;
 mod backup;
 mod certificates;
+mod client_events;
 mod client_list;
 mod clients;
 mod cluster;
+mod cluster_view;
 mod drain;
 mod error;
 mod extensions;
-mod gathered;
-mod history;
+mod integration_status;
 mod listed_client;
 mod login;
-mod message_way;
-mod moves;
+mod message_route;
+mod metrics_history;
 mod node_id;
 mod overview;
 mod payload;
-mod person;
+mod personal_data;
 mod policy;
+mod rebalance;
 mod revocation_checks;
-mod rights;
 mod roles;
-mod rule_status;
-mod rule_trial;
+mod rule_dry_run;
 mod schemas;
 mod status;
 mod stored_messages;
 mod streams;
 mod subscriptions;
-mod timeline;
 mod topic_tree;
 mod trace;
 mod usage;
-mod view;
 
 pub mod path;
 
-pub use access::{AccessAction, AccessDecision, AccessRequest, LoginDiagnosis, OutsideIdentity};
+pub use access_check::{
+    AccessAction, AccessDecision, AccessRequest, LoginDiagnosis, OutsideIdentity,
+};
+pub use access_control::{
+    AclAction, AclSpec, EffectiveRequest, EffectiveRights, EffectiveRole, GroupEdit, GroupSpec,
+    PasswordEdit, RankedName, RecordOwner, RecordSource, RightsChanged, RightsKind, RightsList,
+    RightsName, RightsQuery, RightsRecord, RightsRow, RoleEdit, RoleSpec, UserCredential, UserEdit,
+    UserSpec,
+};
+pub use aggregated::{Gathered, SilentBroker};
 pub use audit::{AuditLine, AuditPage, AuditQuery};
 pub use backup::{BackupHeader, Restored};
 pub use certificates::{
     CertificateList, CertificateQuery, CertificateRole, CertificateRow, CertificateSummary,
     RevocationPage, RevocationQuery, RevocationRow,
+};
+pub use client_events::{
+    BanChanged, BanKind, BanList, BanRequest, BanSummary, ClientEvent, ClientEventKind,
+    ClientEventPage, ClientEventQuery, FlappingClient, FlappingList, Successor, UnbanRequest,
 };
 pub use client_list::{ClientList, ClientOrder, ClientPage, ClientQuery};
 pub use clients::{
@@ -67,53 +80,47 @@ pub use cluster::{
     AddLearnerRequest, BootstrapRequest, DemoteRequest, MembershipChanged, PromoteRequest,
     RemoveRequest, TransferAccepted, TransferRequest,
 };
+pub use cluster_view::{ClusterView, MemberView, ShardView, ShardsView};
 pub use drain::{DrainRequest, DrainStatus};
 pub use error::{ErrorBody, LeaderHint, Reason};
 pub use extensions::{
     ExtensionBounds, ExtensionDetail, ExtensionLevel, ExtensionLine, ExtensionList,
     ExtensionOnBroker, ExtensionRequest, ExtensionSummary, ExtensionTally,
 };
-pub use gathered::{Gathered, SilentBroker};
-pub use history::{HistoryRequest, HistorySeries, MetricsHistory};
+pub use integration_status::{
+    DeadLetter, DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationCounts,
+    IntegrationError, IntegrationKind, IntegrationList, IntegrationState, IntegrationStatus,
+    QueueStatus,
+};
 pub use listed_client::ListedClient;
 pub use login::{
     AccountRequest, AccountSummary, CONSOLE_HEADER, LinkRequest, LoggedOut, LoginLink,
     LoginMethods, LoginRequest, OidcCallback, PasswordRequest,
 };
-pub use message_way::{
+pub use message_route::{
     MessageWay, WayCounts, WayExtension, WayIntegration, WayIntegrationOutcome, WayOutcome,
     WayReceiver, WayRequest, WayRetained, WayRight,
 };
-pub use moves::{MoveRequest, MoveStatus};
+pub use metrics_history::{HistoryRequest, HistorySeries, MetricsHistory};
 pub use node_id::{NodeId, NodeIdError};
 pub use overview::{
     BrokerLoad, DiagnosisReport, Health, OperatorFinding, Overview, OverviewTotals, Problem,
     ProblemSeverity, ProblemSubject, ReceivedDiagnosis, TrafficRates,
 };
 pub use payload::Payload;
-pub use person::{
+pub use personal_data::{
     Forgotten, MessagePlace, Person, PersonCursor, PersonMessage, PersonMessages, PersonRecord,
     PersonRequest, PersonStep,
 };
 pub use policy::PolicyChangeApplied;
+pub use rebalance::{MoveRequest, MoveStatus};
 pub use revocation_checks::RevocationCheck;
-pub use rights::{
-    AclAction, AclSpec, EffectiveRequest, EffectiveRights, EffectiveRole, GroupEdit, GroupSpec,
-    PasswordEdit, RankedName, RecordOwner, RecordSource, RightsChanged, RightsKind, RightsList,
-    RightsName, RightsQuery, RightsRecord, RightsRow, RoleEdit, RoleSpec, UserCredential, UserEdit,
-    UserSpec,
-};
 pub use roles::{
     AdminRole, COMMON_NAME_BYTES_MAX, CertificateBinding, NameRequest, OPERATOR_COMMON_NAME,
     RoleChanged, TokenCreated, TokenRequest, TokenSummary, WhoAmI, cluster_organisation,
     is_common_name, names_other_cluster,
 };
-pub use rule_status::{
-    DeadLetter, DeadLetterList, DeadLetterRequest, DeadLettersTaken, IntegrationCounts,
-    IntegrationError, IntegrationKind, IntegrationList, IntegrationState, IntegrationStatus,
-    QueueStatus,
-};
-pub use rule_trial::{
+pub use rule_dry_run::{
     DefinedAction, IntegrationDefinition, IntegrationName, RuleSample, RuleTestRequest,
     RuleTestResult, SampleResult, SqlMistake,
 };
@@ -139,14 +146,9 @@ pub use subscriptions::{
     SharedGroup, SharedGroupMember, SharedGroupQuery, SubscriberSummary, SubscriptionKey,
     SubscriptionQuery, SubscriptionSummary,
 };
-pub use timeline::{
-    BanChanged, BanKind, BanList, BanRequest, BanSummary, ClientEvent, ClientEventKind,
-    ClientEventPage, ClientEventQuery, FlappingClient, FlappingList, Successor, UnbanRequest,
-};
 pub use topic_tree::{LastMessage, TopicNode, TopicTree, TreeCut, TreeRequest};
 pub use trace::{
     TraceDirection, TraceEvent, TracePacket, TracePage, TraceRequest, TraceVerdict, WatchPage,
     WatchRequest, WatchedMessage, WatchedProperties,
 };
 pub use usage::{Fill, Usage};
-pub use view::{ClusterView, MemberView, ShardView, ShardsView};

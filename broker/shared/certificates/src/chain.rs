@@ -2,8 +2,8 @@
 
 use rustls::pki_types::CertificateDer;
 
-use crate::facts::Facts;
 use crate::name::name_of;
+use crate::parsed::CertificateFields;
 use crate::signature::{is_signed_by, unknown_algorithm};
 
 /// The maximum length of a completed chain.
@@ -18,9 +18,10 @@ pub fn complete(
     known: &[CertificateDer<'static>],
     now: i64,
 ) {
-    let known: Vec<_> = known.iter().filter_map(|der| Some((der, Facts::of(der)?))).collect();
+    let known: Vec<_> =
+        known.iter().filter_map(|der| Some((der, CertificateFields::of(der)?))).collect();
     while let Some(last) = chain.last()
-        && let Some(facts) = Facts::of(last)
+        && let Some(facts) = CertificateFields::of(last)
         && !facts.is_self_issued()
         && chain.len() < COMPLETED_MAX
     {
@@ -45,19 +46,19 @@ pub fn complete(
 /// intermediates are ignored, because clients often have another path from there.
 pub fn intermediate<'a, 'b>(
     chain: &'a [CertificateDer<'b>],
-) -> Option<(&'a CertificateDer<'b>, Facts)> {
+) -> Option<(&'a CertificateDer<'b>, CertificateFields)> {
     let (leaf, behind) = chain.split_first()?;
-    let facts = Facts::of(leaf)?;
+    let facts = CertificateFields::of(leaf)?;
     let above = signers(leaf, &facts, behind).filter(|(_, issuer)| !issuer.is_self_issued());
     above.max_by_key(|(_, issuer)| issuer.not_after)
 }
 
 /// The certificates in `among` whose subject matches a certificate's issuer name.
 fn issuers<'a, 'b>(
-    of: &Facts,
+    of: &CertificateFields,
     among: &'a [CertificateDer<'b>],
-) -> impl Iterator<Item = (&'a CertificateDer<'b>, Facts)> {
-    let all = among.iter().filter_map(|der| Some((der, Facts::of(der)?)));
+) -> impl Iterator<Item = (&'a CertificateDer<'b>, CertificateFields)> {
+    let all = among.iter().filter_map(|der| Some((der, CertificateFields::of(der)?)));
     all.filter(move |(_, issuer)| issuer.subject == of.issuer)
 }
 
@@ -65,9 +66,9 @@ fn issuers<'a, 'b>(
 /// so a name match suffices if the algorithm is unsupported.
 fn signers<'a, 'b>(
     certificate: &[u8],
-    facts: &Facts,
+    facts: &CertificateFields,
     among: &'a [CertificateDer<'b>],
-) -> impl Iterator<Item = (&'a CertificateDer<'b>, Facts)> {
+) -> impl Iterator<Item = (&'a CertificateDer<'b>, CertificateFields)> {
     issuers(facts, among).filter(move |(_, issuer)| {
         is_signed_by(certificate, &issuer.key)
             || unknown_algorithm(certificate).is_some()
@@ -81,15 +82,17 @@ pub fn leads_to(chain: &[CertificateDer<'_>], anchors: &[CertificateDer<'_>]) ->
     let mut reached: Vec<_> = chain.iter().take(1).collect();
     let mut at = 0;
     while let Some(&certificate) = reached.get(at) {
-        let Some(facts) = Facts::of(certificate) else { return true };
-        let has_signed = |issuer: &Facts| {
+        let Some(facts) = CertificateFields::of(certificate) else { return true };
+        let has_signed = |issuer: &CertificateFields| {
             issuer.subject == facts.issuer && is_signed_by(certificate, &issuer.key)
         };
-        if anchors.iter().filter_map(Facts::of).any(|anchor| has_signed(&anchor)) {
+        if anchors.iter().filter_map(CertificateFields::of).any(|anchor| has_signed(&anchor)) {
             return true;
         }
         for der in chain {
-            if !reached.contains(&der) && Facts::of(der).is_some_and(|one| has_signed(&one)) {
+            if !reached.contains(&der)
+                && CertificateFields::of(der).is_some_and(|one| has_signed(&one))
+            {
                 reached.push(der);
             }
         }
@@ -105,7 +108,7 @@ pub fn lacks_intermediate(
     in_use: &[CertificateDer<'_>],
 ) -> Option<String> {
     let (leaf, behind) = chain.split_first()?;
-    let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
+    let facts = CertificateFields::of(leaf).filter(|facts| !facts.is_self_issued())?;
     if signers(leaf, &facts, behind).next().is_some() {
         return None;
     }
@@ -132,8 +135,8 @@ pub fn drops_intermediate(
     known: &[CertificateDer<'_>],
 ) -> Option<String> {
     let [leaf] = chain else { return None };
-    let facts = Facts::of(leaf).filter(|facts| !facts.is_self_issued())?;
-    let behind = in_use.iter().skip(1).filter_map(Facts::of);
+    let facts = CertificateFields::of(leaf).filter(|facts| !facts.is_self_issued())?;
+    let behind = in_use.iter().skip(1).filter_map(CertificateFields::of);
     let intermediates: Vec<_> = behind.filter(|one| !one.is_self_issued()).collect();
     let is_of_root = intermediates.last()?.issuer == facts.issuer
         || signers(leaf, &facts, known).any(|(_, issuer)| issuer.is_self_issued());

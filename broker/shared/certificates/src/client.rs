@@ -7,8 +7,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, Error};
 
-use crate::facts::{Purpose, unix_seconds};
-use crate::key::{PairFault, certified_key};
+use crate::key::{KeyPairError, certified_key};
+use crate::parsed::{Purpose, unix_seconds};
 use crate::signature::provider;
 use crate::trust::Trust;
 
@@ -33,7 +33,7 @@ pub enum ServerCheck {
 pub fn client_config(
     check: ServerCheck,
     identity: Option<Identity>,
-) -> Result<ClientConfig, PairFault> {
+) -> Result<ClientConfig, KeyPairError> {
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring has ciphers for both versions")

@@ -7,7 +7,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer as _;
 
-use crate::fault::Fault;
+use crate::chain_error::ChainError;
 use crate::name::common_names;
 
 /// The DNS names of its subjectAltName, in lower case.
@@ -52,7 +52,7 @@ pub(crate) fn check_host(
     certificate: &CertificateDer<'_>,
     host: &ServerName<'_>,
     takes_common_name: bool,
-) -> Result<(), Fault> {
+) -> Result<(), ChainError> {
     let (mut dns, mut addresses) = (dns_names(certificate), names(certificate, address));
     let falls_back = takes_common_name && dns.is_empty() && addresses.is_empty();
     for name in common_names(certificate).into_iter().flatten().filter(|_| falls_back) {
@@ -68,7 +68,7 @@ pub(crate) fn check_host(
         ServerName::DnsName(_) => covers(&dns, &wanted),
         _ => addresses.contains(&wanted),
     };
-    if is_named { Ok(()) } else { Err(Fault::other_host(&wanted, &[dns, addresses].concat())) }
+    if is_named { Ok(()) } else { Err(ChainError::other_host(&wanted, &[dns, addresses].concat())) }
 }
 
 fn address(name: &GeneralName<'_>) -> Option<String> {

@@ -7,7 +7,7 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use crate::facts::Facts;
+use crate::parsed::CertificateFields;
 use crate::signature::PROVIDER;
 
 /// Advice that lists the supported key types.
@@ -21,7 +21,7 @@ pub(crate) const P521: &str = "ECDSA on P-521";
 
 /// The reason why a chain and a private key cannot be used together.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PairFault {
+pub enum KeyPairError {
     /// The described key cannot be used for signing.
     #[error("the key is {0} and cannot be used: {USABLE}")]
     Unusable(String),
@@ -46,10 +46,10 @@ pub enum PairFault {
 pub fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-) -> Result<CertifiedKey, PairFault> {
+) -> Result<CertifiedKey, KeyPairError> {
     let key = PROVIDER.key_provider.load_private_key(key).map_err(|_| {
         let kind = chain.first().and_then(unusable_key);
-        PairFault::Unusable(
+        KeyPairError::Unusable(
             kind.unwrap_or_else(|| "malformed or of an unsupported type or size".into()),
         )
     })?;
@@ -59,20 +59,22 @@ pub fn certified_key(
         // A certificate that webpki cannot parse may still be presented.
         Err(_) => certified.key.public_key(),
     };
-    let fits = |certificate: &CertificateDer<'static>| match (Facts::of(certificate), &public) {
-        (Some(facts), Some(public)) => facts.key == public.as_ref(),
-        _ => false,
-    };
+    let fits =
+        |certificate: &CertificateDer<'static>| match (CertificateFields::of(certificate), &public)
+        {
+            (Some(facts), Some(public)) => facts.key == public.as_ref(),
+            _ => false,
+        };
     match certified.cert.iter().position(fits) {
         Some(0) => Ok(certified),
-        Some(at) => Err(PairFault::Misplaced(at + 1)),
-        None => Err(PairFault::Foreign),
+        Some(at) => Err(KeyPairError::Misplaced(at + 1)),
+        None => Err(KeyPairError::Foreign),
     }
 }
 
 /// Describes a certificate's key if rustls cannot sign with it or it is insecurely short.
 pub fn unusable_key(certificate: &CertificateDer<'_>) -> Option<String> {
-    unusable(&Facts::of(certificate)?.key)
+    unusable(&CertificateFields::of(certificate)?.key)
 }
 
 /// Describes the key in a SubjectPublicKeyInfo if it is unusable.

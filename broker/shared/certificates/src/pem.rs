@@ -17,7 +17,7 @@ pub const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// A PEM file does not have the expected content.
 #[derive(Debug, thiserror::Error)]
 #[error("{} contains no usable {what}: {reason}", path.display())]
-pub struct Unusable {
+pub struct PemFileError {
     /// The file.
     pub path: PathBuf,
     /// `certificate`, `private key` or `trust anchor`.
@@ -118,12 +118,12 @@ pub fn damage(pem: &[u8]) -> Option<String> {
 }
 
 /// Parses one or more certificates from PEM.
-pub fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+pub fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemFileError> {
     Ok(with_settings(path, CERTIFICATE, pem)?.into_iter().map(|(der, _)| der).collect())
 }
 
 /// Parses one or more CA certificates from PEM.
-pub fn authorities(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Unusable> {
+pub fn authorities(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemFileError> {
     let found = with_settings(path, ANCHOR, pem)?;
     if found.iter().any(|(_, is_limited)| *is_limited) {
         let command = format!("openssl x509 -in {} -out {}", path.display(), beside(path, "plain"));
@@ -140,7 +140,7 @@ fn with_settings(
     path: &Path,
     what: &'static str,
     pem: &[u8],
-) -> Result<Vec<(CertificateDer<'static>, bool)>, Unusable> {
+) -> Result<Vec<(CertificateDer<'static>, bool)>, PemFileError> {
     match blocks(pem).map_err(|error| unusable(path, what, broken(&error)))? {
         found if found.is_empty() => Err(unusable(path, what, instead(path, what, pem))),
         found => Ok(found),
@@ -189,7 +189,7 @@ fn without_settings(der: CertificateDer<'static>) -> (CertificateDer<'static>, b
 }
 
 /// Parses a private key from PEM.
-pub fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, Unusable> {
+pub fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemFileError> {
     let is_encrypted = contains(pem, "ENCRYPTED PRIVATE KEY-----") || contains(pem, "4,ENCRYPTED");
     if is_encrypted {
         let command = format!("openssl pkey -in {} -out {}", path.display(), beside(path, "plain"));
@@ -205,8 +205,8 @@ pub fn private_key(path: &Path, pem: &[u8]) -> Result<PrivateKeyDer<'static>, Un
     })
 }
 
-fn unusable(path: &Path, what: &'static str, reason: String) -> Unusable {
-    Unusable { path: path.to_owned(), what, reason }
+fn unusable(path: &Path, what: &'static str, reason: String) -> PemFileError {
+    PemFileError { path: path.to_owned(), what, reason }
 }
 
 /// Describes a PEM parse error and its remedy.

@@ -24,10 +24,10 @@ use x509_parser::oid_registry::{
 use x509_parser::public_key::RSAPublicKey;
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 
+use crate::chain_error::ChainError;
 use crate::der::{key_parts, signed_parts};
-use crate::facts::Facts;
-use crate::fault::Fault;
 use crate::key::RSA_BITS;
+use crate::parsed::CertificateFields;
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
@@ -204,11 +204,11 @@ pub fn verify_handshake(
         true => crypto::verify_tls13_signature(message, certificate, signed, offered),
         false => crypto::verify_tls12_signature(message, certificate, signed, offered),
     };
-    let Some(facts) = verdict.is_err().then(|| Facts::of(certificate)).flatten() else {
+    let Some(facts) = verdict.is_err().then(|| CertificateFields::of(certificate)).flatten() else {
         return verdict;
     };
     if let Some(kind) = facts.unverifiable_key() {
-        return Err(Fault::Key(kind).into());
+        return Err(ChainError::Key(kind).into());
     }
     // webpki's result is final for certificates that it can parse.
     if ParsedCertificate::try_from(certificate).is_ok() {

@@ -13,11 +13,11 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{DistinguishedName, RootCertStore};
 
-use crate::facts::{Facts, Purpose};
-use crate::fault::Fault;
+use crate::chain_error::ChainError;
 use crate::hosts::check_host;
 use crate::name::printable_der;
-use crate::path::Paths;
+use crate::parsed::{CertificateFields, Purpose};
+use crate::path::PathBuilder;
 use crate::signature::{PROVIDER, provider};
 
 /// A trust store built from a certificate file. The default is empty.
@@ -25,7 +25,7 @@ use crate::signature::{PROVIDER, provider};
 pub struct Trust {
     /// `None`: there is no anchor.
     webpki: Option<(Arc<RootCertStore>, Arc<dyn ClientCertVerifier>)>,
-    authorities: Vec<Facts>,
+    authorities: Vec<CertificateFields>,
     /// The CA names in lower case, used to explain a rejection.
     spellings: HashSet<String>,
     /// Self-issued certificates, each trusted by exact match.
@@ -49,12 +49,15 @@ impl Trust {
     ///
     /// # Errors
     /// A certificate is not a valid [anchor](is_anchor).
-    pub fn strict(certificates: &[CertificateDer<'_>]) -> Result<Self, Fault> {
+    pub fn strict(certificates: &[CertificateDer<'_>]) -> Result<Self, ChainError> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates {
             roots.add(certificate.clone())?;
         }
-        let authorities = certificates.iter().filter_map(Facts::of).filter(Facts::is_authority);
+        let authorities = certificates
+            .iter()
+            .filter_map(CertificateFields::of)
+            .filter(CertificateFields::is_authority);
         let authorities: Vec<_> = authorities.collect();
         let spellings = authorities.iter().map(|one| spelling(&one.subject)).collect();
         Ok(Self { authorities, spellings, ..Self::of_anchors(roots.roots) })
@@ -73,9 +76,10 @@ impl Trust {
     ///
     /// # Errors
     /// As [`Trust::strict`].
-    pub fn of_clients(certificates: &[CertificateDer<'static>]) -> Result<Self, Fault> {
+    pub fn of_clients(certificates: &[CertificateDer<'static>]) -> Result<Self, ChainError> {
         let mut authorities = certificates.to_vec();
-        authorities.retain(|der| Facts::of(der).is_none_or(|facts| facts.is_authority()));
+        authorities
+            .retain(|der| CertificateFields::of(der).is_none_or(|facts| facts.is_authority()));
         Ok(Self {
             themselves: self_issued(certificates),
             has_devices: authorities.len() < certificates.len(),
@@ -113,16 +117,16 @@ impl Trust {
         sent: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ChainError> {
         let Err(fault) = self.by_webpki(certificate, sent, purpose, now) else { return Ok(()) };
         let is_final = matches!(
             fault,
-            Fault::Expired
-                | Fault::NotValidYet
-                | Fault::Purpose
-                | Fault::PathLength
-                | Fault::NameConstraints
-                | Fault::TooComplex
+            ChainError::Expired
+                | ChainError::NotValidYet
+                | ChainError::Purpose
+                | ChainError::PathLength
+                | ChainError::NameConstraints
+                | ChainError::TooComplex
         );
         if is_final { Err(fault) } else { self.by_path(certificate, sent, purpose, now) }
     }
@@ -137,7 +141,7 @@ impl Trust {
         sent: &[CertificateDer<'_>],
         host: &ServerName<'_>,
         now: i64,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ChainError> {
         self.verify(certificate, sent, Purpose::Server, now)?;
         let parsed = ParsedCertificate::try_from(certificate);
         if parsed.and_then(|parsed| verify_server_name(&parsed, host)).is_ok() {
@@ -154,8 +158,8 @@ impl Trust {
         sent: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<(), Fault> {
-        let (roots, clients) = self.webpki.as_ref().ok_or(Fault::UnknownIssuer)?;
+    ) -> Result<(), ChainError> {
+        let (roots, clients) = self.webpki.as_ref().ok_or(ChainError::UnknownIssuer)?;
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now.try_into().unwrap_or(0)));
         Ok(match purpose {
             Purpose::Client => clients.verify_client_cert(certificate, sent, now).map(drop),
@@ -172,25 +176,28 @@ impl Trust {
         sent: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<(), Fault> {
-        let facts = Facts::of(certificate).ok_or(Fault::Unreadable)?;
+    ) -> Result<(), ChainError> {
+        let facts = CertificateFields::of(certificate).ok_or(ChainError::Unreadable)?;
         facts.check_dates(now)?;
         if !self.themselves.contains(certificate) {
-            let sent: Vec<_> = sent.iter().filter_map(|der| Some((der, Facts::of(der)?))).collect();
-            let paths = Paths { trusted: &self.authorities, sent: &sent, purpose, now };
-            let is_misspelled = |one: &Facts| {
+            let sent: Vec<_> =
+                sent.iter().filter_map(|der| Some((der, CertificateFields::of(der)?))).collect();
+            let paths = PathBuilder { trusted: &self.authorities, sent: &sent, purpose, now };
+            let is_misspelled = |one: &CertificateFields| {
                 self.spellings.contains(&spelling(&one.issuer))
                     && self.authorities.iter().all(|known| known.subject != one.issuer)
             };
             paths.verify(certificate, &facts).map_err(|fault| {
                 let mut all = sent.iter().map(|(_, one)| one).chain([&facts]);
                 match fault {
-                    Fault::UnknownIssuer if all.any(is_misspelled) => Fault::IssuerSpelling,
+                    ChainError::UnknownIssuer if all.any(is_misspelled) => {
+                        ChainError::IssuerSpelling
+                    }
                     fault => fault,
                 }
             })?;
             if facts.claims_authority() && !self.takes_authorities {
-                return Err(Fault::Authority);
+                return Err(ChainError::Authority);
             }
         }
         facts.check_as_holder(purpose)
@@ -198,7 +205,9 @@ impl Trust {
 }
 
 fn self_issued(certificates: &[CertificateDer<'static>]) -> HashSet<CertificateDer<'static>> {
-    let is_own = |der: &&CertificateDer<'_>| Facts::of(der).is_some_and(|one| one.is_self_issued());
+    let is_own = |der: &&CertificateDer<'_>| {
+        CertificateFields::of(der).is_some_and(|one| one.is_self_issued())
+    };
     certificates.iter().filter(is_own).cloned().collect()
 }
 

@@ -3,7 +3,7 @@
 use rustls::pki_types::CertificateDer;
 use test_kit::Openssl;
 
-use crate::{Facts, Fault, Purpose, Trust, in_words, is_signed_by, pem};
+use crate::{CertificateFields, ChainError, Purpose, Trust, in_words, is_signed_by, pem};
 
 /// `by ISSUER NAME [OPTIONS]` signs a certificate, and `root NAME [OPTIONS]` a root. Keys are on P-256,
 /// unless `key NAME OPTIONS` has made another.
@@ -45,15 +45,15 @@ impl Files {
 
     /// An hour after the files were made.
     fn now(&self) -> i64 {
-        Facts::of(&self.read("ca")[0]).unwrap().not_before + 3_600
+        CertificateFields::of(&self.read("ca")[0]).unwrap().not_before + 3_600
     }
 
-    fn client(&self, trusted: &str, shown: &str) -> Result<(), Fault> {
+    fn client(&self, trusted: &str, shown: &str) -> Result<(), ChainError> {
         let (trust, shown) = (Trust::strict(&self.read(trusted)).unwrap(), self.read(shown));
         trust.verify(&shown[0], &shown[1..], Purpose::Client, self.now())
     }
 
-    fn server(&self, trust: &Trust, shown: &str, host: &str) -> Result<(), Fault> {
+    fn server(&self, trust: &Trust, shown: &str, host: &str) -> Result<(), ChainError> {
         let shown = self.read(shown);
         trust.verify_host(&shown[0], &shown[1..], &host.try_into().unwrap(), self.now())
     }
@@ -82,10 +82,13 @@ fn every_safe_signature_is_accepted_and_none_after_a_change() {
         let mut changed = files.read(name)[0].to_vec();
         let at = changed.windows(name.len()).position(|part| part == name.as_bytes()).unwrap();
         changed[at] = b'x';
-        assert!(!is_signed_by(&changed, &Facts::of(&files.read(root)[0]).unwrap().key), "{name}");
+        assert!(
+            !is_signed_by(&changed, &CertificateFields::of(&files.read(root)[0]).unwrap().key),
+            "{name}"
+        );
         let trust = Trust::strict(&files.read(root)).unwrap();
         let verdict = trust.verify(&changed.into(), &[], Purpose::Client, files.now());
-        assert_eq!(verdict, Err(Fault::BadSignature), "{name}");
+        assert_eq!(verdict, Err(ChainError::BadSignature), "{name}");
     }
 }
 
@@ -99,14 +102,14 @@ fn an_unsafe_signature_or_key_is_refused_by_its_name() {
     ) else {
         return;
     };
-    let unusual = Fault::Algorithm("RSA-PSS with unsupported parameters".into());
+    let unusual = ChainError::Algorithm("RSA-PSS with unsupported parameters".into());
     for (root, name, fault) in [
-        ("ca", "sha1", Fault::Algorithm("SHA-1".into())),
-        ("ca", "md5", Fault::Algorithm("MD5".into())),
+        ("ca", "sha1", ChainError::Algorithm("SHA-1".into())),
+        ("ca", "md5", ChainError::Algorithm("MD5".into())),
         ("ca", "pss1", unusual.clone()),
         ("ca", "mask", unusual),
-        ("short", "plain", Fault::Key("RSA of 1024 bits".into())),
-        ("short", "pss", Fault::Key("RSA of 1024 bits".into())),
+        ("short", "plain", ChainError::Key("RSA of 1024 bits".into())),
+        ("short", "pss", ChainError::Key("RSA of 1024 bits".into())),
     ] {
         assert_eq!(files.client(root, name), Err(fault), "{name}");
     }
@@ -125,7 +128,10 @@ fn a_critical_policy_is_accepted_and_no_other_critical_extension() {
     assert_eq!(files.client("ca", "device"), Ok(()));
     assert_eq!(files.client("ca", "below plant"), Ok(()));
     for (shown, name) in [("other", "1.2.3.5"), ("unmarked demands", "policyConstraints")] {
-        assert_eq!(files.client("ca", shown), Err(Fault::CriticalExtension(Some(name.into()))));
+        assert_eq!(
+            files.client("ca", shown),
+            Err(ChainError::CriticalExtension(Some(name.into())))
+        );
     }
 }
 
@@ -155,24 +161,25 @@ fn what_webpki_refuses_for_a_reason_is_refused_in_a_chain_that_it_cannot_read() 
     };
     for (kind, beside) in [("plain", ""), ("plain", " good-old"), ("policy", ""), ("old", "")] {
         let is_read = kind == "plain";
-        let limits = if is_read { Fault::NameConstraints } else { Fault::UncheckedConstraints };
+        let limits =
+            if is_read { ChainError::NameConstraints } else { ChainError::UncheckedConstraints };
         let mut cases = vec![
             ("good", "good", Ok(())),
-            ("no-ca", "no-ca", Err(Fault::IssuerNoAuthority)),
-            ("unmarked", "unmarked", Err(Fault::IssuerNoAuthority)),
-            ("old-kind", "old-kind", Err(Fault::IssuerNoAuthority)),
-            ("ended", "ended", Err(Fault::Expired)),
-            ("servers", "servers", Err(Fault::Purpose)),
-            ("deep", "deep last", Err(Fault::PathLength)),
+            ("no-ca", "no-ca", Err(ChainError::IssuerNoAuthority)),
+            ("unmarked", "unmarked", Err(ChainError::IssuerNoAuthority)),
+            ("old-kind", "old-kind", Err(ChainError::IssuerNoAuthority)),
+            ("ended", "ended", Err(ChainError::Expired)),
+            ("servers", "servers", Err(ChainError::Purpose)),
+            ("deep", "deep last", Err(ChainError::PathLength)),
             ("limited", "limited", Err(limits)),
-            ("good2", "good good2", Err(Fault::BadSignature)),
-            ("stranger", "stranger", Err(Fault::UnknownIssuer)),
-            ("over", "good", Err(Fault::Expired)),
+            ("good2", "good good2", Err(ChainError::BadSignature)),
+            ("stranger", "stranger", Err(ChainError::UnknownIssuer)),
+            ("over", "good", Err(ChainError::Expired)),
         ];
         if kind != "old" {
-            cases.push(("marked", "good", Err(Fault::Authority)));
-            cases.push(("flagged", "good", Err(Fault::Authority)));
-            cases.push(("server", "good", Err(Fault::Purpose)));
+            cases.push(("marked", "good", Err(ChainError::Authority)));
+            cases.push(("flagged", "good", Err(ChainError::Authority)));
+            cases.push(("server", "good", Err(ChainError::Purpose)));
         }
         for (name, sent, expected) in cases {
             let shown = format!("{name}-{kind} {sent}{beside}");
@@ -187,7 +194,7 @@ fn a_ring_of_issuers_ends_the_search() {
         return;
     };
     let shown = format!("device{}", " a b".repeat(50));
-    assert_eq!(files.client("ca", &shown), Err(Fault::TooComplex));
+    assert_eq!(files.client("ca", &shown), Err(ChainError::TooComplex));
 }
 
 #[test]
@@ -229,11 +236,11 @@ fn a_server_is_known_by_its_own_certificate_and_by_its_common_name_if_it_has_no_
         assert!(fault.contains(says) && fault.is_empty() == says.is_empty(), "{shown}: {fault}");
     }
     let strict = Trust::strict(&files.read("ca db.example")).unwrap();
-    assert_eq!(files.server(&strict, "new.example", "new.example"), Err(Fault::NoHost));
-    assert_eq!(files.server(&strict, "db.example", "db.example"), Err(Fault::Authority));
+    assert_eq!(files.server(&strict, "new.example", "new.example"), Err(ChainError::NoHost));
+    assert_eq!(files.server(&strict, "db.example", "db.example"), Err(ChainError::Authority));
     let own = &files.read("db.example")[0];
     let later = trust.verify(own, &[], Purpose::Server, files.now() + 61 * 86_400);
-    assert_eq!(later, Err(Fault::Expired));
+    assert_eq!(later, Err(ChainError::Expired));
 }
 
 #[test]
@@ -245,7 +252,7 @@ fn a_ca_that_was_reissued_in_another_string_type_is_named_as_the_cause() {
     ) else {
         return;
     };
-    assert_eq!(files.client("plant", "device"), Err(Fault::IssuerSpelling));
+    assert_eq!(files.client("plant", "device"), Err(ChainError::IssuerSpelling));
 }
 
 #[test]
@@ -255,7 +262,7 @@ fn errors_of_tls_are_told_in_words() {
     let of_webpki = rustls::server::ParsedCertificate::try_from(&files.read("old")[0]).err();
     for (error, says) in [
         (of_webpki.unwrap(), "the certificate is X.509 version 1"),
-        (Fault::PathLength.into(), "path length limit"),
+        (ChainError::PathLength.into(), "path length limit"),
         (CertificateError::UnknownIssuer.into(), "does not chain to a trusted CA"),
         (CertificateError::InvalidOcspResponse.into(), "was rejected: invalid ocsp response"),
         (Error::AlertReceived(AlertDescription::UnknownCA), "\"unknown ca\": it rejected"),

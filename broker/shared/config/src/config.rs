@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::name::{ORDINAL_PLACEHOLDER, ordinal_of};
 use crate::{
     AutoSubscription, Delayed, Discovery, DurabilityRule, Limits, Listener, Log, Mqtt, PolicyPaths,
-    Redirect, Retained, Rewrite, Sessions, Source, Sys, TlsPaths,
+    ProviderConfig, Redirect, Retained, Rewrite, Sessions, Sys, TlsPaths,
 };
 
 /// A fully validated configuration, created by [`Config::parse`] or from a [`crate::RawConfig`].
@@ -47,7 +47,7 @@ pub struct Config {
     /// Client listeners: at least one, with unique names.
     pub listeners: Vec<Listener>,
     /// Identity providers, queried in order after the built-in users.
-    pub authentication: Vec<Source>,
+    pub authentication: Vec<ProviderConfig>,
     /// A stand-alone broker's rules, sinks, bridges and schemas.
     pub integrations: crate::Integrations,
     /// Packet and connection limits.

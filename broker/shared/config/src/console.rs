@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
-use crate::path::{KeyPath, Step};
+use crate::key_path::{KeyPath, Step};
 use crate::raw::is_default;
 use crate::validate::well_formed;
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 use crate::remote::{RemoteTls, Secret};
-use crate::table::{Mistake, Table};
+use crate::validate_table::{KeyError, Table};
 
 /// `[console.oidc]`. Requires `console.external_url`. Register that URL followed by
 /// `/v1/oidc/callback` as a redirect URI with the provider.
@@ -62,7 +62,7 @@ impl ConsoleOidc {
     ///
     /// # Errors
     /// Returns the full path of the first invalid key.
-    pub fn validate(&self, has_external_url: bool) -> Result<(), Mistake> {
+    pub fn validate(&self, has_external_url: bool) -> Result<(), KeyError> {
         let console = Table::default().inner("console");
         let advice = "specify the console's URL, to which the provider redirects after login";
         console.need(has_external_url, "external_url", advice)?;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::{DiscoveryError, EntryError, KeyPath, ListenerError, Mistake, ServerNameError, Step};
+use crate::{DiscoveryError, EntryError, KeyError, KeyPath, ListenerError, ServerNameError, Step};
 
 /// An error from parsing text into a [`crate::Config`].
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub enum ConfigError {
     Entry(#[from] EntryError),
     /// Invalid CRL, OCSP or console OIDC settings.
     #[error(transparent)]
-    RevocationChecks(#[from] Mistake),
+    RevocationChecks(#[from] KeyError),
     /// Conflicting listener settings.
     #[error("listener {name:?} {fault}")]
     Listener {
@@ -304,7 +304,7 @@ impl ConfigError {
             Self::Listener { name, .. } | Self::DuplicateListener { name } => {
                 entry("listeners", name)
             }
-            Self::RevocationChecks(Mistake { path, .. })
+            Self::RevocationChecks(KeyError { path, .. })
             | Self::ServerName(
                 ServerNameError::Malformed { path, .. } | ServerNameError::Twice { path, .. },
             )

@@ -18,19 +18,19 @@ mod enrolment;
 mod error;
 mod extension;
 mod features;
-mod files;
+mod file_paths;
 mod go_auth;
+mod integrations;
+mod key_path;
 mod limits;
 mod listener;
 mod listener_error;
-mod listener_tables;
+mod listener_options;
 mod log;
 mod mqtt;
 mod name;
 mod named_certificate;
 mod parse;
-mod path;
-mod pipeline;
 mod raw;
 mod raw_discovery;
 mod raw_listener;
@@ -39,19 +39,19 @@ mod revocation_checks;
 mod schema;
 mod stream;
 pub mod stream_address;
-mod table;
 pub mod text;
-mod topics;
+mod topic_rules;
 mod validate;
 mod validate_cluster;
 mod validate_discovery;
 mod validate_listener;
 mod validate_schema;
+mod validate_table;
 
 #[cfg(test)]
-mod alone_test;
-#[cfg(test)]
 mod console_test;
+#[cfg(test)]
+mod standalone_test;
 #[cfg(test)]
 mod stream_address_test;
 #[cfg(test)]
@@ -63,8 +63,8 @@ mod validate_test;
 
 pub use authentication::{
     CertificateSource, FileSource, GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource,
-    LdapFlavor, LdapSource, RawSource, RedisLayout, RedisSource, SOURCES_MAX, SaltEncoding, Source,
-    SourceKind, SqlSource, TokenFrom,
+    LdapFlavor, LdapSource, ProviderConfig, ProviderKind, RawProvider, RedisLayout, RedisSource,
+    SOURCES_MAX, SaltEncoding, SqlSource, TokenFrom,
 };
 pub use certificate_identity::{CertificateField, CertificateIdentity};
 pub use config::{
@@ -82,27 +82,27 @@ pub use extension::{
     ExtensionGrants, ExtensionLimits, ExtensionSpec, ModuleFile, OnHookFailure, http_server,
 };
 pub use features::{Delayed, Redirect, Sys};
-pub use files::{PolicyPaths, TlsPaths};
+pub use file_paths::{PolicyPaths, TlsPaths};
 pub use go_auth::GoAuthPolicy;
-pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
-pub use listener::{
-    Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerPolicy,
-    Protocol, ProtocolVersion,
-};
-pub use listener_error::ListenerError;
-pub use listener_tables::{ListenerLimits, ListenerMqtt};
-pub use log::{Log, LogFormat, LogLevel};
-pub use mqtt::{Mqtt, Profile, SharedSubscriptionStrategy};
-pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
-pub use named_certificate::{NamedCertificate, ServerNameError};
-pub use path::{KeyPath, Step};
-pub use pipeline::{
+pub use integrations::{
     ActionSpec, AwsLogin, AzureLogin, BatchSpec, BridgeAction, BridgeAddress, BridgeProfile,
     BridgeRemote, BridgeSpec, BridgeTopic, BridgeWill, Direction, HttpMethod, HttpSink,
     INTEGRATIONS_MAX, Integrations, KafkaCompression, KafkaSink, Notifications, QueueSpec,
     RedisSentinel, RedisSink, RepublishAction, RuleSpec, SaslMechanism, Setting, SinkAction,
     SinkKind, SinkSpec, SinkTarget, SqlSink, WhenFull,
 };
+pub use key_path::{KeyPath, Step};
+pub use limits::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Limits, Retained, Sessions};
+pub use listener::{
+    Authentication, Bind, CertificateUsername, ClientCertificates, Listener, ListenerPolicy,
+    Protocol, ProtocolVersion,
+};
+pub use listener_error::ListenerError;
+pub use listener_options::{ListenerLimits, ListenerMqtt};
+pub use log::{Log, LogFormat, LogLevel};
+pub use mqtt::{Mqtt, Profile, SharedSubscriptionStrategy};
+pub use name::{ORDINAL_PLACEHOLDER, nearest, ordinal_of};
+pub use named_certificate::{NamedCertificate, ServerNameError};
 pub use raw::{RawAdmin, RawCluster, RawConfig, RawMetrics, RawPeers, RawTls, keys_of};
 pub use raw_discovery::{
     RawDiscovery, RawDnsPeers, RawEtcdPeers, RawKubernetesPeers, SrvPeers, StaticPeer,
@@ -117,7 +117,7 @@ pub use schema::{
     SchemaVersion, SparkplugSchema,
 };
 pub use stream::{RuleStream, StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
-pub use table::{Cause, EntryError, Mistake};
-pub use topics::{AutoSubscription, DurabilityRule, Rewrite, RewriteAction};
+pub use topic_rules::{AutoSubscription, DurabilityRule, Rewrite, RewriteAction};
 pub use validate_discovery::DiscoveryError;
 pub use validate_listener::is_origin;
+pub use validate_table::{EntryError, KeyError, KeyErrorCause};

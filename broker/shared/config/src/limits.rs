@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
-use crate::listener_tables::{CONNECTIONS_MAX, ListenerLimits};
+use crate::listener_options::{CONNECTIONS_MAX, ListenerLimits};
 use crate::mqtt::Mqtt;
 use crate::raw::{is_default, is_u32};
 use crate::validate::{holds_packet, range};

@@ -1,7 +1,7 @@
 //! Listener validation errors. Pure.
 
 use crate::ConfigError;
-use crate::listener_tables::{ID_PREFIX_BYTES_MAX, MOUNT_POINT_BYTES_MAX, MOUNT_POINT_LEVELS_MAX};
+use crate::listener_options::{ID_PREFIX_BYTES_MAX, MOUNT_POINT_BYTES_MAX, MOUNT_POINT_LEVELS_MAX};
 
 /// A listener validation error. The message is printed after the listener's name.
 #[derive(Debug, Clone, thiserror::Error, PartialEq, Eq)]

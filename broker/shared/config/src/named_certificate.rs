@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ConfigError;
+use crate::key_path::{KeyPath, Step};
 use crate::name::is_label;
-use crate::path::{KeyPath, Step};
 use crate::validate::named;
 
 /// Longest DNS name, in bytes. Source: RFC 1035 section 2.3.4.

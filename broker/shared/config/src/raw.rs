@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AutoSubscription, Delayed, Durability, DurabilityRule, Limits, Log, Mqtt, PartitionPolicy,
-    PolicyPaths, RawDiscovery, RawListener, RawSource, Redirect, Retained, Rewrite, Sessions, Sys,
+    PolicyPaths, RawDiscovery, RawListener, RawProvider, Redirect, Retained, Rewrite, Sessions,
+    Sys,
 };
 
 /// The contents of `broker.toml`, before validation.
@@ -69,7 +70,7 @@ pub struct RawConfig {
     pub listeners: Vec<RawListener>,
     /// Identity providers, queried in order after the built-in users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub authentication: Vec<RawSource>,
+    pub authentication: Vec<RawProvider>,
     /// Packet and connection limits.
     #[serde(default)]
     pub mqtt: Mqtt,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::remote::scheme_and_host;
-use crate::table::{Checked, Table};
+use crate::validate_table::{Checked, Table};
 use crate::{KeyPath, TlsPaths};
 
 /// Maximum CRL URLs per table.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::raw::is_default;
 use crate::stream_address::{NAME_BYTES_MAX, Start, is_name};
-use crate::table::{Checked, EntryError, Mistake, Table};
+use crate::validate_table::{Checked, EntryError, KeyError, Table};
 
 const GROUPS_MAX: usize = 64;
 const BYTES_MIN: u64 = 64 << 10;
@@ -177,6 +177,6 @@ impl Table {
     }
 
     fn start(&self, start: &str) -> Checked {
-        start.parse::<Start>().map(drop).map_err(|error| Mistake::new(self.0.join("start"), error))
+        start.parse::<Start>().map(drop).map_err(|error| KeyError::new(self.0.join("start"), error))
     }
 }

@@ -22,7 +22,7 @@ impl TryFrom<RawConfig> for Config {
         raw.sessions.validate(&raw.mqtt)?;
         raw.retained.validate()?;
         raw.limits.validate()?;
-        crate::topics::validate(&raw)?;
+        crate::topic_rules::validate(&raw)?;
         raw.delayed.validate(&raw.mqtt)?;
         raw.redirect.validate()?;
         raw.log.validate()?;

@@ -10,13 +10,13 @@ use mqtt_protocol::codec::DecodeLimits;
 
 use crate::abi::Hook;
 use crate::event::Event;
-use crate::guest::{Ending, Guest, Program, Step};
-use crate::setup::{Outside, Setup};
-use crate::web::{Request, Response};
+use crate::guest::{CallOutcome, Guest, Program, Step};
+use crate::outbound_http::{Request, Response};
+use crate::setup::{HostEnv, Setup};
 
 /// A stub environment. Each clock read adds a microsecond, and randomness is deterministic.
 #[derive(Debug, Default)]
-pub struct Nowhere {
+pub struct StubEnv {
     now_ns: AtomicU64,
     /// The payloads of retained messages, by topic.
     pub retained: BTreeMap<String, String>,
@@ -24,7 +24,7 @@ pub struct Nowhere {
     pub requested: Option<Mutex<BTreeSet<String>>>,
 }
 
-impl Nowhere {
+impl StubEnv {
     /// Creates an environment whose clock starts at `now_ms`, in Unix milliseconds.
     #[must_use]
     pub fn at(now_ms: u64) -> Self {
@@ -32,7 +32,7 @@ impl Nowhere {
     }
 }
 
-impl Outside for Nowhere {
+impl HostEnv for StubEnv {
     fn broker(&self) -> &str {
         "test"
     }
@@ -69,7 +69,7 @@ pub fn rehearse(
     secrets: BTreeMap<String, Vec<u8>>,
     now_ms: u64,
 ) -> Result<(), String> {
-    let setup = Setup::isolated(spec.clone(), secrets, Arc::new(Nowhere::at(now_ms)));
+    let setup = Setup::isolated(spec.clone(), secrets, Arc::new(StubEnv::at(now_ms)));
     let (mut guest, mut start) = (Guest::new(program, Arc::new(setup))?, Event::new(Hook::Start));
     loop {
         match guest.advance(&mut start, u64::MAX) {
@@ -91,7 +91,7 @@ impl Setup {
     pub fn isolated(
         spec: ExtensionSpec,
         secrets: BTreeMap<String, Vec<u8>>,
-        outside: Arc<Nowhere>,
+        outside: Arc<StubEnv>,
     ) -> Self {
         Self { spec, secrets, journal: Arc::default(), outside, limits: DecodeLimits::default() }
     }
@@ -100,7 +100,7 @@ impl Setup {
 /// The result of calling one hook on a new instance.
 pub struct DryRun {
     /// The result of the hook, or of the `start` hook if that failed.
-    pub ending: Ending,
+    pub ending: CallOutcome,
     /// Whether the `start` hook succeeded.
     pub has_started: bool,
     /// The instance's metrics and log.

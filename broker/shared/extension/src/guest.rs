@@ -6,12 +6,12 @@ use broker_config::ExtensionLimits;
 use broker_redact::Sensitive;
 
 use crate::abi::{Hook, Hooks};
-use crate::answer::{self, Answer, Deed};
 use crate::event::{Event, push_item};
+use crate::hook_output::{self, HookOutput, SideEffect};
 use crate::host::Host;
 use crate::one_line;
+use crate::outbound_http::{Request, Response};
 use crate::setup::Setup;
-use crate::web::{Request, Response};
 
 /// Maximum HTTP requests per call, including redirects.
 const REQUESTS_MAX: u32 = 16;
@@ -75,17 +75,17 @@ pub enum Step {
     /// The call awaits the [response](Guest::respond) to this request.
     Requests(Box<Request>),
     /// The call has finished.
-    Ended(Ending),
+    Ended(CallOutcome),
 }
 
 /// The outcome of a finished call.
 #[derive(Debug)]
-pub struct Ending {
+pub struct CallOutcome {
     /// The hook result, or the failure message.
-    pub answer: Result<Answer, Sensitive>,
+    pub answer: Result<HookOutput, Sensitive>,
     /// Side effects to apply; empty after a failure. The caller then [commits](Event::keep) or
     /// [rolls back](Event::undo) the call's changes.
-    pub deeds: Vec<Deed>,
+    pub deeds: Vec<SideEffect>,
 }
 
 /// An instance that runs one call at a time. The first call must be [`Hook::Start`].
@@ -219,7 +219,7 @@ impl Guest {
         &mut self,
         event: &mut Box<Event>,
         fetch: &mut dyn FnMut(&Request) -> Result<Response, String>,
-    ) -> Ending {
+    ) -> CallOutcome {
         loop {
             match self.advance(event, u64::MAX) {
                 Step::Needs(_) => {}
@@ -258,15 +258,15 @@ impl Guest {
         self.next = None;
         let host = self.instance.host();
         let deeds = std::mem::take(&mut host.deeds);
-        match answer::read(&host.setup, event, verdict) {
+        match hook_output::read(&host.setup, event, verdict) {
             Ok(mut answer) => {
-                if let Answer::Refuse(_, reason) = &mut answer {
+                if let HookOutput::Refuse(_, reason) = &mut answer {
                     *reason = host.classify(std::mem::take(reason));
                 }
                 if deeds.is_empty() {
                     event.keep();
                 }
-                Step::Ended(Ending { answer: Ok(answer), deeds })
+                Step::Ended(CallOutcome { answer: Ok(answer), deeds })
             }
             Err(why) => self.failed(event, &why),
         }
@@ -280,7 +280,7 @@ impl Guest {
         // Runtimes print a blank line between the message and the stack trace.
         let end = complaint.windows(2).position(|pair| pair == b"\n\n").unwrap_or(complaint.len());
         let printed = Some(one_line(&complaint[..end], 256)).filter(|text| !text.is_empty());
-        match answer::reason(event).or(printed.map(Sensitive::opaque)) {
+        match hook_output::reason(event).or(printed.map(Sensitive::opaque)) {
             Some(said) => self.failed(event, &said.map(|said| format!("{said} ({why})"))),
             None => self.failed(event, &why.into()),
         }
@@ -293,6 +293,6 @@ impl Guest {
         let why =
             why.map(|why| format!("{} failed: {}", event.hook(), one_line(why.as_bytes(), 600)));
         let why = self.instance.host().classify(why);
-        Step::Ended(Ending { answer: Err(why), deeds: Vec::new() })
+        Step::Ended(CallOutcome { answer: Err(why), deeds: Vec::new() })
     }
 }

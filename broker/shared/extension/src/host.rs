@@ -5,11 +5,11 @@ use std::sync::Arc;
 use broker_redact::{REDACTED, Sensitive};
 
 use crate::abi::{ARGUMENTS_MAX, ERROR, Field, Hook, Import, NONE, Number};
-use crate::answer::Deed;
 use crate::event::Event;
-use crate::journal::LINE_BYTES_MAX;
+use crate::hook_output::SideEffect;
+use crate::outbound_http::Request;
 use crate::setup::Setup;
-use crate::web::Request;
+use crate::shared_state::LINE_BYTES_MAX;
 
 /// Base fuel cost of an import that only copies. Bytes are charged separately.
 const COPY_FUEL: u64 = 20;
@@ -35,7 +35,7 @@ pub struct Host {
     pub(crate) event: Box<Event>,
     pub(crate) result: Vec<u8>,
     pub(crate) headers: Vec<u8>,
-    pub(crate) deeds: Vec<Deed>,
+    pub(crate) deeds: Vec<SideEffect>,
     /// Total size of the messages to publish.
     pub(crate) deed_bytes: usize,
     pub(crate) request: Option<Request>,

@@ -1,39 +1,39 @@
 //! The extension host: ABI, services, limits and records. Pure.
 //!
 //! A [`Guest`] is one instance of a module. It receives an [`Event`], runs within the caller's fuel
-//! budget, and returns an [`Answer`]. It never blocks: it yields an HTTP request and resumes with
+//! budget, and returns an [`HookOutput`]. It never blocks: it yields an HTTP request and resumes with
 //! the response, so a call can move between threads.
 //!
-//! [`Program`] abstracts the interpreter, and [`Outside`] the clock and randomness.
+//! [`Program`] abstracts the interpreter, and [`HostEnv`] the clock and randomness.
 //! `docs/reference/extension-abi.md` describes the ABI.
 
 pub mod abi;
-mod answer;
-mod breaker;
+mod circuit_breaker;
 mod dry_run;
 mod event;
 mod guest;
+mod hook_output;
 mod host;
-mod journal;
+mod outbound_http;
 mod record;
 #[cfg(test)]
 mod reference_test;
 mod services;
 mod setup;
+mod shared_state;
 mod store;
 mod wasi;
-mod web;
 
 pub use abi::{Field, Hook, Hooks, Number};
-pub use answer::{Answer, Deed, Publication};
-pub use dry_run::{DryRun, Nowhere, rehearse};
+pub use dry_run::{DryRun, StubEnv, rehearse};
 pub use event::{Attributes, Event, items};
-pub use guest::{Ending, Entry, Guest, Instance, Program, Progress, Step};
+pub use guest::{CallOutcome, Entry, Guest, Instance, Program, Progress, Step};
+pub use hook_output::{HookOutput, Publication, SideEffect};
 pub use host::{Halt, Host};
-pub use journal::Journal;
-pub use record::{ExtensionRecord, MODULE_BYTES_MAX, ModuleFacts, Piece};
-pub use setup::{Outside, Setup};
-pub use web::{BODY_BYTES_MAX, Request, Response, Server};
+pub use outbound_http::{BODY_BYTES_MAX, Request, Response, Server};
+pub use record::{ExtensionRecord, MODULE_BYTES_MAX, ModuleChunk, ModuleMetadata};
+pub use setup::{HostEnv, Setup};
+pub use shared_state::SharedState;
 
 /// Truncates and sanitises untrusted guest text into a single line.
 fn one_line(bytes: &[u8], bytes_max: usize) -> String {

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_config::{ExtensionSpec, Mistake, nearest};
+use broker_config::{ExtensionSpec, KeyError, nearest};
 use broker_records::{Digest, InvalidOpaque, Kind, Opaque, RecordKey};
 use serde::{Deserialize, Serialize};
 
@@ -20,13 +20,13 @@ pub struct ExtensionRecord {
     /// The spec, without `file` and `sha256`.
     pub spec: ExtensionSpec,
     /// The module's metadata.
-    pub module: ModuleFacts,
+    pub module: ModuleMetadata,
 }
 
 /// Module metadata that is available without loading the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ModuleFacts {
+pub struct ModuleMetadata {
     /// Its SHA-256 in lower-case hexadecimal.
     pub sha256: String,
     /// Its size.
@@ -39,7 +39,7 @@ pub struct ModuleFacts {
 ///
 /// A multi-step change adds chunks before the extensions that use them, and removes them last.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Piece {
+pub struct ModuleChunk {
     name: String,
     base64: String,
 }
@@ -53,12 +53,12 @@ impl Kind for ExtensionRecord {
 
     fn validate(&self) -> Result<(), String> {
         self.spec.validate().map_err(|error| error.mistake.to_string())?;
-        ModuleFacts::check_size(self.module.bytes)?;
+        ModuleMetadata::check_size(self.module.bytes)?;
         self.check_hooks().map_err(|mistake| mistake.to_string())
     }
 }
 
-impl Kind for Piece {
+impl Kind for ModuleChunk {
     const KIND: &'static str = broker_records::CONTENT_KIND;
 
     fn name(&self) -> &str {
@@ -73,7 +73,7 @@ impl Kind for Piece {
 impl ExtensionRecord {
     /// Creates the record from a spec and its module's metadata.
     #[must_use]
-    pub fn new(spec: &ExtensionSpec, module: ModuleFacts) -> Self {
+    pub fn new(spec: &ExtensionSpec, module: ModuleMetadata) -> Self {
         Self { spec: ExtensionSpec { file: None, sha256: None, ..spec.clone() }, module }
     }
 
@@ -88,11 +88,11 @@ impl ExtensionRecord {
     ///
     /// # Errors
     /// The invalid key.
-    pub fn check_hooks(&self) -> Result<(), Mistake> {
+    pub fn check_hooks(&self) -> Result<(), KeyError> {
         let (spec, hooks) = (&self.spec, self.module.known_hooks());
         let need = |holds, key, advice: &str| match holds {
             true => Ok(()),
-            false => Err(Mistake::new(key, advice)),
+            false => Err(KeyError::new(key, advice)),
         };
         let advice =
             "set logins to true: the module exports the authenticate hook, which admits clients";
@@ -114,7 +114,7 @@ impl ExtensionRecord {
     }
 }
 
-impl ModuleFacts {
+impl ModuleMetadata {
     /// Computes the metadata of a module with these hooks.
     #[must_use]
     pub fn of(module: &[u8], hooks: Vec<String>) -> Self {
@@ -155,7 +155,7 @@ impl ModuleFacts {
     /// The record keys of the module's chunks, in order.
     pub fn keys(&self) -> impl Iterator<Item = RecordKey> {
         let count = self.bytes.min(MODULE_BYTES_MAX).div_ceil(PIECE_BYTES);
-        (0..count).map(|number| RecordKey::of::<Piece>(&format!("{}/{number}", self.sha256)))
+        (0..count).map(|number| RecordKey::of::<ModuleChunk>(&format!("{}/{number}", self.sha256)))
     }
 
     /// Splits the module into chunk records. Extensions with the same module share them.
@@ -164,7 +164,7 @@ impl ModuleFacts {
     /// Never fails for the module that this metadata describes.
     pub fn pieces(&self, module: &[u8]) -> Result<Vec<Opaque>, InvalidOpaque> {
         let piece = |(key, bytes): (RecordKey, _)| {
-            Opaque::of(&Piece { name: key.name().to_owned(), base64: STANDARD.encode(bytes) })
+            Opaque::of(&ModuleChunk { name: key.name().to_owned(), base64: STANDARD.encode(bytes) })
         };
         self.keys().zip(module.chunks(PIECE_BYTES)).map(piece).collect()
     }
@@ -173,7 +173,7 @@ impl ModuleFacts {
     ///
     /// # Errors
     /// A chunk is missing or corrupt.
-    pub fn assemble(&self, find: impl Fn(&str) -> Option<Piece>) -> Result<Vec<u8>, String> {
+    pub fn assemble(&self, find: impl Fn(&str) -> Option<ModuleChunk>) -> Result<Vec<u8>, String> {
         let mut module = Vec::new();
         for key in self.keys() {
             let piece = find(key.name()).ok_or("the module has not reached this broker yet")?;

@@ -4,14 +4,14 @@ use broker_admin_api::ExtensionLevel;
 use broker_redact::Sensitive;
 
 use crate::abi::{Field, Hook, Import, Number};
-use crate::answer::{Deed, check_message, shown};
 use crate::event::{Event, utf8};
+use crate::hook_output::{SideEffect, check_message, shown};
 use crate::host::{Arguments, Halt, Host, Memory};
-use crate::journal::{LINE_BYTES_MAX, lock};
 use crate::one_line;
+use crate::outbound_http::Request;
 use crate::setup::any_matches;
+use crate::shared_state::{LINE_BYTES_MAX, lock};
 use crate::store::end_after;
-use crate::web::Request;
 
 /// Size limit of a connection's attributes, counting 64 bytes of overhead for each.
 const ATTRIBUTE_BYTES_MAX: usize = 4 << 10;
@@ -207,7 +207,7 @@ impl Host {
         message.qos().ok_or("the QoS must be 0, 1 or 2")?;
         check_message(&self.setup, &message)?;
         self.deed_bytes += message.bytes();
-        self.deeds.push(Deed::Publish(message));
+        self.deeds.push(SideEffect::Publish(message));
         DONE
     }
 
@@ -217,7 +217,7 @@ impl Host {
         if client_id.len() > usize::from(u16::MAX) {
             return Err("a client ID must be at most 65,535 bytes".into());
         }
-        self.deeds.push(Deed::Disconnect(utf8(client_id, Field::ClientId)?.to_owned()));
+        self.deeds.push(SideEffect::Disconnect(utf8(client_id, Field::ClientId)?.to_owned()));
         DONE
     }
 

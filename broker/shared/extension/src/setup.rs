@@ -10,10 +10,10 @@ use mqtt_protocol::codec::DecodeLimits;
 use mqtt_protocol::topic::matches;
 
 use crate::event::Event;
-use crate::journal::Journal;
+use crate::shared_state::SharedState;
 
 /// A guest's environment: broker information, clock, randomness and log output.
-pub trait Outside: Send + Sync {
+pub trait HostEnv: Send + Sync {
     /// The broker's name.
     fn broker(&self) -> &str;
 
@@ -40,9 +40,9 @@ pub struct Setup {
     /// The content of its secrets.
     pub secrets: BTreeMap<String, Vec<u8>>,
     /// Its counters, log and store. They outlive the version.
-    pub journal: Arc<Journal>,
+    pub journal: Arc<SharedState>,
     /// The host environment.
-    pub outside: Arc<dyn Outside>,
+    pub outside: Arc<dyn HostEnv>,
     /// Limits on the messages that the extension produces.
     pub limits: DecodeLimits,
 }

@@ -3,7 +3,7 @@
 
 use crate::abi::Import;
 use crate::host::{Arguments, Halt, Host, Memory};
-use crate::journal::LINE_BYTES_MAX;
+use crate::shared_state::LINE_BYTES_MAX;
 
 const SUCCESS: i64 = 0;
 const BAD_FILE: i64 = 8;

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_policy::Substitution;
-use broker_policy::placeholder::{self, Mistake};
+use broker_policy::placeholder::{self, PlaceholderError};
 use mqtt_protocol::topic::validate_filter;
 
 use crate::conf::{LINE_BYTES_MAX, Position};
-use crate::fault::{Fault, Faults};
+use crate::error::{ConfError, ConfErrors};
 use crate::translate::Warning;
 use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
@@ -63,9 +63,9 @@ pub struct AclRule {
 
 impl AclRule {
     /// Finds a wrong placeholder. In a deny rule, another broker's placeholder matches any value.
-    fn check_placeholders(&mut self, is_pattern: bool) -> Option<Mistake> {
+    fn check_placeholders(&mut self, is_pattern: bool) -> Option<PlaceholderError> {
         let names = if is_pattern { Substitution::Anywhere } else { Substitution::Nowhere };
-        let mistake = Mistake::in_topic(&self.topic, self.access != Access::Deny, names)?;
+        let mistake = PlaceholderError::in_topic(&self.topic, self.access != Access::Deny, names)?;
         if self.access == Access::Deny {
             self.topic = placeholder::widened(&self.topic);
         }
@@ -117,11 +117,11 @@ impl AclFile {
     ///
     /// # Errors
     /// One error for each line that cannot be enforced.
-    pub fn read(path: &str, text: &str) -> Result<Self, Faults> {
+    pub fn read(path: &str, text: &str) -> Result<Self, ConfErrors> {
         Self::read_as(Dialect::Mosquitto, path, text)
     }
 
-    pub(crate) fn read_as(dialect: Dialect, path: &str, text: &str) -> Result<Self, Faults> {
+    pub(crate) fn read_as(dialect: Dialect, path: &str, text: &str) -> Result<Self, ConfErrors> {
         let name: Arc<str> = path.into();
         let (mut file, mut faults) = (Self::default(), Vec::new());
         let mut current = Current::default();
@@ -137,14 +137,16 @@ impl AclFile {
                 Ok(Some(mistake)) => {
                     file.warnings.push(Warning { at: Some(at()), message: mistake.to_string() });
                 }
-                Err(Problem::Refused(problem)) => faults.push(Fault::Line { at: at(), problem }),
+                Err(Problem::Refused(problem)) => {
+                    faults.push(ConfError::Line { at: at(), problem })
+                }
                 Err(Problem::Void(problem)) => {
                     let message = format!("{problem}; the line is ignored");
                     file.warnings.push(Warning { at: Some(at()), message });
                 }
             }
         }
-        Faults(faults).into_result().map(|()| file)
+        ConfErrors(faults).into_result().map(|()| file)
     }
 
     fn line(
@@ -152,7 +154,7 @@ impl AclFile {
         dialect: Dialect,
         line: &str,
         current: &mut Current,
-    ) -> Result<Option<Mistake>, Problem> {
+    ) -> Result<Option<PlaceholderError>, Problem> {
         if line.len() > LINE_BYTES_MAX {
             return Err(
                 format!("the line is longer than {LINE_BYTES_MAX} bytes; shorten it").into()

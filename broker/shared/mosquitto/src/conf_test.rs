@@ -14,7 +14,7 @@ impl Files {
     }
 }
 
-impl Source for Files {
+impl ConfSource for Files {
     fn read(&mut self, path: &str) -> Result<String, String> {
         self.0.get(path).cloned().ok_or_else(|| "no such file".to_owned())
     }

@@ -3,17 +3,17 @@ use std::path::Path;
 
 use broker_config::{GoAuthPolicy, RawConfig, SaltEncoding, TlsMode};
 use broker_policy::Action::{Publish, Receive, Subscribe};
-use broker_policy::outside::OutsideUser;
+use broker_policy::external_user::ExternalUser;
 use broker_policy::{PasswordHash, Policy};
 
-use crate::{Named, Options, PolicyTexts, Source, Translation, policy_records, translate};
+use crate::{ConfSource, NamedText, Options, PolicyTexts, Translation, policy_records, translate};
 
 const POSTGRES: &str = "@pg_dbname d\n@pg_user u\n@pg_password hunter2\n@pg_userquery select $1\n";
 const HTTP: &str = "@http_host auth.example\n@http_getuser_uri /user\n";
 
 struct Text(String);
 
-impl Source for Text {
+impl ConfSource for Text {
     fn read(&mut self, _: &str) -> Result<String, String> {
         Ok(self.0.clone())
     }
@@ -165,8 +165,8 @@ fn policy(go_auth: Option<GoAuthPolicy>, acl: &str) -> Policy {
         hash.as_str().rsplit('$').next().unwrap()
     );
     let read = policy_records(&PolicyTexts {
-        password_file: Some(Named { path: "p", text: &passwords }),
-        acl_file: Some(Named { path: "a", text: acl }),
+        password_file: Some(NamedText { path: "p", text: &passwords }),
+        acl_file: Some(NamedText { path: "a", text: acl }),
         has_sources: true,
         go_auth: go_auth.map(|how| GoAuthPolicy { salt_encoding: SaltEncoding::Utf8, ..how }),
         ..PolicyTexts::default()
@@ -175,7 +175,7 @@ fn policy(go_auth: Option<GoAuthPolicy>, acl: &str) -> Policy {
 }
 
 fn outside(name: &str) -> String {
-    OutsideUser { source: "s".to_owned(), ..OutsideUser::default() }.stored_name(name).to_string()
+    ExternalUser { source: "s".to_owned(), ..ExternalUser::default() }.stored_name(name).to_string()
 }
 
 /// Whether the user may publish, receive and subscribe.

@@ -9,7 +9,7 @@ fn build(text: &str) -> Built {
 
 fn config(text: &str) -> MosquittoConfig {
     let built = build(text);
-    assert_eq!(built.faults, Faults::default(), "{}", built.faults);
+    assert_eq!(built.faults, ConfErrors::default(), "{}", built.faults);
     built.config
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_config::GoAuthPolicy;
-use broker_policy::outside::{EVERYONE, group_of_user};
+use broker_policy::external_user::{EVERYONE, group_of_user};
 use broker_policy::record::DefaultAccess;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Record, RecordSet, Role, RoleAssignment,
@@ -12,10 +12,10 @@ use broker_policy::{
 
 use crate::acl_file::{Access, AclFile, AclRule};
 use crate::conf::Position;
-use crate::fault::{Fault, Faults};
+use crate::error::{ConfError, ConfErrors};
 use crate::password_file::{PasswordEntry, StoredPassword, read_password_file};
 use crate::translate::Warning;
-use crate::{beside, document};
+use crate::{dynamic_security, policy_merge};
 
 /// Prefix of the per-user role that contains the user's `topic` lines.
 pub(crate) const OWN_ROLE: &str = "mosquitto:user:";
@@ -24,7 +24,7 @@ const ANONYMOUS_ROLE: &str = "mosquitto:anonymous";
 /// Role with the `pattern` lines.
 pub const PATTERN_ROLE: &str = "mosquitto:pattern";
 /// Role for clients to which no ACL file applies.
-pub const EVERYTHING_ROLE: &str = broker_policy::outside::EVERYTHING_ROLE;
+pub const EVERYTHING_ROLE: &str = broker_policy::external_user::EVERYTHING_ROLE;
 /// Group of anonymous clients.
 pub(crate) const ANONYMOUS_GROUP: &str = "mosquitto:anonymous";
 /// Group of clients whose username is in none of the files.
@@ -36,7 +36,7 @@ const PATTERN_PRIORITY: i32 = 0;
 
 /// A file's path and contents.
 #[derive(Debug, Clone, Copy)]
-pub struct Named<'a> {
+pub struct NamedText<'a> {
     /// The path shown in messages.
     pub path: &'a str,
     /// The contents.
@@ -47,11 +47,11 @@ pub struct Named<'a> {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PolicyTexts<'a> {
     /// Users and their passwords.
-    pub password_file: Option<Named<'a>>,
+    pub password_file: Option<NamedText<'a>>,
     /// The ACL file. Without one, all access is allowed.
-    pub acl_file: Option<Named<'a>>,
+    pub acl_file: Option<NamedText<'a>>,
     /// A dynamic-security document, evaluated before both files.
-    pub document: Option<Named<'a>>,
+    pub document: Option<NamedText<'a>>,
     /// Accept anonymous clients on listeners that allow them.
     pub admits_anonymous: bool,
     /// Accept unknown usernames on listeners that require no password or take the username from a
@@ -69,7 +69,7 @@ pub struct PolicyTexts<'a> {
 
 /// The access policy parsed from the files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ReadPolicy {
+pub struct ParsedPolicy {
     /// Its records.
     pub records: Vec<Record>,
     /// Warnings about ignored entries.
@@ -80,7 +80,7 @@ pub struct ReadPolicy {
 ///
 /// # Errors
 /// Invalid lines that could widen access, or records that exceed the policy's limits.
-pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
+pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ParsedPolicy, ConfErrors> {
     let mut read = match texts.go_auth {
         Some(how) => crate::go_auth::records::read(texts, how)?,
         None => read_files(texts)?,
@@ -92,7 +92,7 @@ pub fn policy_records(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
 }
 
 /// Grants replay to clients to which no ACL file applies.
-fn allow_replay(read: &mut ReadPolicy) {
+fn allow_replay(read: &mut ParsedPolicy) {
     let unbound = read.records.iter_mut().find_map(|record| match record {
         Record::Role(role) if role.name == EVERYTHING_ROLE => Some(role),
         _ => None,
@@ -110,9 +110,9 @@ fn allow_replay(read: &mut ReadPolicy) {
     }
 }
 
-fn read_files(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
+fn read_files(texts: &PolicyTexts<'_>) -> Result<ParsedPolicy, ConfErrors> {
     let mut faults = Vec::new();
-    let mut keep = |more: Faults| faults.extend(more.0);
+    let mut keep = |more: ConfErrors| faults.extend(more.0);
     let passwords = texts.password_file.map(|file| read_password_file(file.path, file.text));
     let passwords = passwords.unwrap_or_default();
     let acl = texts
@@ -120,8 +120,8 @@ fn read_files(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
         .map(|file| AclFile::read(file.path, file.text).map_err(&mut keep).unwrap_or_default());
     let document = texts
         .document
-        .map(|file| document::read(file, texts).map_err(&mut keep).unwrap_or_default());
-    Faults(faults).into_result()?;
+        .map(|file| dynamic_security::read(file, texts).map_err(&mut keep).unwrap_or_default());
+    ConfErrors(faults).into_result()?;
     let mut warnings = passwords.warnings;
     warnings.extend(acl.iter().flat_map(|acl| acl.warnings.iter().cloned()));
     let records = match document {
@@ -131,11 +131,11 @@ fn read_files(texts: &PolicyTexts<'_>) -> Result<ReadPolicy, Faults> {
             warnings.extend(document.warnings);
             let has_acl_file = acl.is_some();
             let files = of_files(texts, passwords.entries, Some(&acl.unwrap_or_default()));
-            beside::join(document.records, files, has_acl_file)
+            policy_merge::join(document.records, files, has_acl_file)
         }
     };
     check(texts, &records)?;
-    Ok(ReadPolicy { records, warnings })
+    Ok(ParsedPolicy { records, warnings })
 }
 
 /// The records of a password file and an ACL file.
@@ -185,11 +185,11 @@ pub(crate) fn by_user(entries: Vec<PasswordEntry>) -> Passwords {
 }
 
 /// Applies the policy's own validation, such as length limits for names and lists.
-pub(crate) fn check(texts: &PolicyTexts<'_>, records: &[Record]) -> Result<(), Faults> {
+pub(crate) fn check(texts: &PolicyTexts<'_>, records: &[Record]) -> Result<(), ConfErrors> {
     RecordSet::from_records(records.iter().cloned()).map(drop).map_err(|error| {
         let path = texts.acl_file.or(texts.password_file).map_or("", |file| file.path);
         let at = Position { file: path.into(), line: 1 };
-        Faults(vec![Fault::Line { at, problem: error.to_string() }])
+        ConfErrors(vec![ConfError::Line { at, problem: error.to_string() }])
     })
 }
 

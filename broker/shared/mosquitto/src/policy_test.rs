@@ -2,10 +2,10 @@
 
 use broker_policy::{Action, Policy};
 
-use super::{GoAuthPolicy, Named, PolicyTexts, policy_records};
+use super::{GoAuthPolicy, NamedText, PolicyTexts, policy_records};
 
-fn file(text: &str) -> Option<Named<'_>> {
-    Some(Named { path: "f", text })
+fn file(text: &str) -> Option<NamedText<'_>> {
+    Some(NamedText { path: "f", text })
 }
 
 /// The topics on which `ann` may do this.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use broker_mosquitto::{Named, PolicyTexts, policy_records};
+use broker_mosquitto::{NamedText, PolicyTexts, policy_records};
 use broker_policy::{Action, Policy};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acl");
@@ -10,7 +10,7 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/acl");
 fn policy(file: &str) -> Policy {
     let text = std::fs::read_to_string(Path::new(FOLDER).join(file)).unwrap();
     let records = policy_records(&PolicyTexts {
-        acl_file: Some(Named { path: file, text: &text }),
+        acl_file: Some(NamedText { path: file, text: &text }),
         admits_anonymous: true,
         admits_guests: true,
         ..PolicyTexts::default()

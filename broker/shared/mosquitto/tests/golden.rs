@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use broker_config::{Config, Log, LogFormat, LogLevel, RawConfig};
-use broker_mosquitto::{Options, Source, translate};
+use broker_mosquitto::{ConfSource, Options, translate};
 
-struct Folder(PathBuf);
+struct Directory(PathBuf);
 
-impl Source for Folder {
+impl ConfSource for Directory {
     fn read(&mut self, path: &str) -> Result<String, String> {
         std::fs::read_to_string(self.0.join(path)).map_err(|error| error.to_string())
     }
@@ -29,7 +29,7 @@ impl Source for Folder {
 }
 
 fn shown(name: &str, options: Options<'_>) -> String {
-    let mut folder = Folder(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conf"));
+    let mut folder = Directory(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conf"));
     let translation = translate(Some(name), &mut folder, options).unwrap();
     let text = translation.config.render();
     assert_eq!(RawConfig::parse(&text).unwrap(), translation.config);
@@ -80,7 +80,7 @@ fn the_port_of_the_command_line_is_for_a_configuration_without_listeners() {
 /// One text, as the only file.
 pub(crate) struct One<'a>(pub(crate) &'a str);
 
-impl Source for One<'_> {
+impl ConfSource for One<'_> {
     fn read(&mut self, _: &str) -> Result<String, String> {
         Ok(self.0.to_owned())
     }

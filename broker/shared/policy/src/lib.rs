@@ -13,23 +13,23 @@ pub mod authentication;
 pub mod authorizer;
 mod catalogue;
 pub mod digest;
-pub mod document;
+pub mod dynsec_json;
+pub mod external_user;
 pub mod login_acl;
-pub mod outside;
 pub mod password;
+mod permissions;
 pub mod placeholder;
 pub mod realm;
+pub mod reauthorization;
 pub mod record;
 pub mod record_set;
-pub mod renewal;
-mod rights;
 pub mod scram;
 pub mod snapshot;
 
 #[cfg(test)]
 mod authentication_test;
 #[cfg(test)]
-mod outside_test;
+mod external_user_test;
 #[cfg(test)]
 mod realm_test;
 #[cfg(test)]
@@ -42,11 +42,11 @@ pub use authorizer::{Action, Authorizer, Because, DecisionCache, Explanation, Gr
 pub use broker_records::{self as records, BucketKeys, DiffError, Digests as PolicyDigests};
 pub use digest::{BUCKET_COUNT, BucketIndex, Digest, Revision, bucket_of};
 pub use password::{PasswordError, PasswordHash, VerificationCost};
+pub use reauthorization::Reauthorization;
 pub use record::{
     Acl, AclType, Client, ClientIdPattern, DefaultAccess, Group, GroupMembership, InvalidRecord,
     Quotas, Record, RecordKey, RecordKind, Role, RoleAssignment, Settings, Substitution,
 };
 pub use record_set::{Catalogue, ChangeError, Edit, EditError, PolicyChange, RecordSet};
-pub use renewal::Renewal;
 pub use scram::{ScramCost, ScramCredential};
 pub use snapshot::{Impact, Policy, PolicyCounts};

@@ -4,7 +4,7 @@
 //! reports it and enforces its [`widened`] form. The authoriser corrects any that remain, such as
 //! ACLs stored by an earlier version.
 
-use crate::outside::has_placeholder;
+use crate::external_user::has_placeholder;
 use crate::record::{Acl, Substitution};
 
 /// Other brokers' spellings of `%u`: EMQX, HiveMQ, RabbitMQ, Solace.
@@ -20,7 +20,7 @@ const WORDS: [&str; 5] = ["username", "user", "clientid", "clientusername", "vho
 
 /// An ACL topic level that looks like a placeholder, but would be matched literally.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Mistake {
+pub enum PlaceholderError {
     /// It has another broker's syntax.
     #[error(
         "{0:?} has an unsupported placeholder; write a level %u for the username or %c for the \
@@ -32,7 +32,7 @@ pub enum Mistake {
     Misplaced(String),
 }
 
-impl Mistake {
+impl PlaceholderError {
     /// The first placeholder error in a topic, under the substitution mode `names`.
     pub fn in_topic(topic: &str, allow: bool, names: Substitution) -> Option<Self> {
         if let Some(level) = foreign(topic) {
@@ -84,10 +84,10 @@ pub fn widen_denial(acl: &mut Acl) {
     }
 }
 
-/// The intended form of a Deny with a [`Mistake`], with `%u` and `%c` substituted anywhere.
+/// The intended form of a Deny with a [`PlaceholderError`], with `%u` and `%c` substituted anywhere.
 pub(crate) fn corrected_denial(acl: &Acl, names: Substitution) -> Option<Acl> {
     let names = if acl.acl_type.is_literal() { Substitution::Nowhere } else { names };
-    if acl.allow || Mistake::in_topic(&acl.topic, false, names).is_none() {
+    if acl.allow || PlaceholderError::in_topic(&acl.topic, false, names).is_none() {
         return None;
     }
     // Substitution would break a level such as `caf%c3%a9`.
@@ -133,7 +133,7 @@ mod tests {
         }
         for level in "%u %c caf%c3%a9 %C3%A9 50%max 5% $aws $state $user {3f2a-77} user".split(' ')
         {
-            assert_eq!(Mistake::in_topic(level, false, Substitution::WholeLevels), None);
+            assert_eq!(PlaceholderError::in_topic(level, false, Substitution::WholeLevels), None);
         }
     }
 
@@ -141,7 +141,7 @@ mod tests {
     fn a_denial_whose_name_stays_text_is_a_mistake() {
         use Substitution::{Anywhere, Nowhere, WholeLevels};
         for (topic, expected) in [("a/%u", [true, false, false]), ("dev-%c", [true, true, false])] {
-            let is_mistake = |names| Mistake::in_topic(topic, false, names).is_some();
+            let is_mistake = |names| PlaceholderError::in_topic(topic, false, names).is_some();
             assert_eq!([Nowhere, WholeLevels, Anywhere].map(is_mistake), expected, "{topic}");
         }
     }

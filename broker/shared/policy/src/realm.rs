@@ -7,7 +7,7 @@
 //! and so has the permissions of the listener that its client last connected to. Spec: MQTT 5.0
 //! section 1.5.4 [MQTT-1.5.4-2].
 //!
-//! The name of an [external user](crate::outside) has two more parts.
+//! The name of an [external user](crate::external_user) has two more parts.
 
 use std::sync::Arc;
 

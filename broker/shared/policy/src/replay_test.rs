@@ -1,6 +1,6 @@
 //! Tests that only a replay ACL permits stream replay.
 
-use crate::outside::{EVERYONE, OutsideUser};
+use crate::external_user::{EVERYONE, ExternalUser};
 use crate::{
     Acl, AclType, Action, Because, Client, DefaultAccess, Group, Policy, Record, Role,
     RoleAssignment, Settings,
@@ -28,7 +28,8 @@ fn policy(acls: impl IntoIterator<Item = (AclType, &'static str, bool)>) -> Poli
 /// An own user, a source's superuser, and a user whose source is asked about each topic.
 fn users() -> [String; 3] {
     let outside = |is_superuser, is_asked| {
-        let user = OutsideUser { source: "s".into(), is_superuser, is_asked, ..Default::default() };
+        let user =
+            ExternalUser { source: "s".into(), is_superuser, is_asked, ..Default::default() };
         user.stored_name("bob").to_string()
     };
     ["ann".to_owned(), outside(true, false), outside(false, true)]

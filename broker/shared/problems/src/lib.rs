@@ -14,7 +14,7 @@ use broker_admin_api::{
 const PROBLEMS_MAX: usize = 100;
 
 /// One broker's view of the cluster.
-pub struct Facts<'a> {
+pub struct HealthInputs<'a> {
     /// The brokers that responded.
     pub statuses: Vec<&'a BrokerStatus>,
     /// The brokers that did not.
@@ -77,7 +77,7 @@ pub fn cause(words: &str) -> String {
     format!("Cause: {}.", words.trim_end_matches('.'))
 }
 
-impl Facts<'_> {
+impl HealthInputs<'_> {
     /// Returns the health and the problems, with causes before effects and early warnings last.
     /// `failures` and `warnings` come from the declared kinds.
     pub fn judge(&self, [failures, warnings]: [Vec<Problem>; 2]) -> (Health, Vec<Problem>) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker_admin_api::ProblemSeverity::{Critical, Warning};
 use broker_admin_api::{BrokerStatus, Fill, Problem, ProblemSeverity, ProblemSubject, Usage};
 
-use super::{Facts, cause, problem};
+use super::{HealthInputs, cause, problem};
 
 const NEARLY_FULL_PERCENT: u64 = 90;
 /// A disk with this much free space is never reported as nearly full.
@@ -56,7 +56,7 @@ const LONG_QUEUES: &str =
 const NOT_RETAINED: &str = "new messages are not retained";
 const OLD_RETAINED: &str = "Delete obsolete retained messages, or raise the limit.";
 
-impl Facts<'_> {
+impl HealthInputs<'_> {
     /// The limits that any broker has reached (`Critical`) or is approaching (`Warning`).
     pub(super) fn limits(&self, severity: ProblemSeverity) -> Vec<Problem> {
         let one = |(what, fill, effect, next_step): Limit| {

@@ -15,7 +15,7 @@ mod list;
 mod revoke;
 mod serial;
 mod shard;
-mod spent;
+mod spent_token;
 
 pub use entry::{EXPIRY_GRACE_SECONDS, NotRevocable, Reason, Revocation};
 pub use id::{CertificateId, IssuerId};
@@ -24,7 +24,7 @@ pub use list::{List, ListChanges, ListQuery, mark_of};
 pub use revoke::{REQUEST_ENTRIES_MAX, RevokeRequest, Revoked, revoke};
 pub use serial::Serial;
 pub use shard::{DECLARED, SHARD_COUNT, Shard};
-pub use spent::SpentToken;
+pub use spent_token::SpentToken;
 
 /// The feature level from which all brokers enforce the list. Older ones would store and ignore it.
 pub const REVOCATION_LEVEL: u32 = 5;

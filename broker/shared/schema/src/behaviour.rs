@@ -9,14 +9,14 @@ use crate::{Failure, Schema, Schemas};
 
 /// A connection's publish history for behaviour checks. It survives schema edits.
 #[derive(Clone, Debug, Default)]
-pub struct Habits {
+pub struct PublishHistory {
     key: u64,
     /// At most one for each schema.
-    all: Vec<Habit>,
+    all: Vec<HistoryEntry>,
 }
 
 #[derive(Clone, Debug)]
-struct Habit {
+struct HistoryEntry {
     /// The hash of the schema's name.
     schema: u64,
     messages: u64,
@@ -24,7 +24,7 @@ struct Habit {
     last: Option<u64>,
 }
 
-impl Habits {
+impl PublishHistory {
     /// Creates an empty history. `key` is a random key for hashing messages.
     pub const fn new(key: u64) -> Self {
         Self { key, all: Vec::new() }
@@ -67,7 +67,7 @@ impl Habits {
     /// Counts and checks a message. `hash` is set if the schema forbids duplicates.
     pub(crate) fn note(&mut self, schema: &Schema, hash: Option<u64>) -> Result<(), String> {
         let at = self.find(schema).unwrap_or_else(|schema| {
-            self.all.push(Habit { schema, messages: 0, last: None });
+            self.all.push(HistoryEntry { schema, messages: 0, last: None });
             self.all.len() - 1
         });
         let (habit, Behaviour { messages_max, .. }) = (&mut self.all[at], schema.spec().behaviour);

@@ -3,7 +3,7 @@
 use broker_sql::wire::WireError;
 use broker_sql::{EvalError, Meter, Value};
 
-use crate::format::Misfit;
+use crate::format::ValidationError;
 
 /// Maximum nesting of messages, records, arrays and maps. Rules have the same limit.
 pub(crate) const DEPTH_MAX: usize = 64;
@@ -12,18 +12,18 @@ const PATH_BYTES_MAX: usize = 120;
 
 /// An error in the current value. Callers prepend the field path.
 #[cold]
-pub(crate) fn fault(fault: impl Into<String>) -> Misfit {
-    Misfit::new("", fault)
+pub(crate) fn fault(fault: impl Into<String>) -> ValidationError {
+    ValidationError::new("", fault)
 }
 
 /// A type error in a value that a rule encodes.
-pub(crate) fn wrong_type(value: &Value, wanted: &str) -> Misfit {
+pub(crate) fn wrong_type(value: &Value, wanted: &str) -> ValidationError {
     fault(format!("must be {wanted}, but is {}", value.kind()))
 }
 
 /// Prepends a field name to an error's path.
 #[cold]
-pub(crate) fn in_field(name: &str, mut misfit: Misfit) -> Misfit {
+pub(crate) fn in_field(name: &str, mut misfit: ValidationError) -> ValidationError {
     misfit.field = misfit.field.map(|field| {
         let dot = if field.is_empty() || field.starts_with('[') { "" } else { "." };
         let mut path = format!("{name}{dot}{field}");
@@ -38,24 +38,24 @@ pub(crate) fn in_field(name: &str, mut misfit: Misfit) -> Misfit {
 
 /// Prepends an array index to an error's path.
 #[cold]
-pub(crate) fn in_element(index: usize, misfit: Misfit) -> Misfit {
+pub(crate) fn in_element(index: usize, misfit: ValidationError) -> ValidationError {
     in_field(&format!("[{index}]"), misfit)
 }
 
 /// Increments `depth`, and enforces the nesting limit.
 #[inline]
-pub(crate) fn deeper(depth: usize) -> Result<usize, Misfit> {
+pub(crate) fn deeper(depth: usize) -> Result<usize, ValidationError> {
     if depth < DEPTH_MAX { Ok(depth + 1) } else { Err(too_deep()) }
 }
 
 #[cold]
-fn too_deep() -> Misfit {
+fn too_deep() -> ValidationError {
     fault(format!("is nested deeper than {DEPTH_MAX} levels"))
 }
 
 /// Replaces the error if the payload looks like JSON, which is the most common cause.
 #[cold]
-pub(crate) fn or_json(payload: &[u8], format: &str, misfit: Misfit) -> Misfit {
+pub(crate) fn or_json(payload: &[u8], format: &str, misfit: ValidationError) -> ValidationError {
     let rest = payload.strip_prefix(b"{").map(|rest| &rest[..rest.len().min(64)]);
     match rest.map(<[u8]>::trim_ascii_start) {
         Some([b'"' | b'}', ..]) => fault(format!("looks like JSON, but must be {format}")),
@@ -63,7 +63,7 @@ pub(crate) fn or_json(payload: &[u8], format: &str, misfit: Misfit) -> Misfit {
     }
 }
 
-impl From<WireError> for Misfit {
+impl From<WireError> for ValidationError {
     #[cold]
     fn from(error: WireError) -> Self {
         fault(match error {
@@ -75,7 +75,7 @@ impl From<WireError> for Misfit {
 
 /// Validates UTF-8, charging the meter.
 #[inline]
-pub(crate) fn utf8<'a>(bytes: &'a [u8], meter: &Meter) -> Result<&'a str, Misfit> {
+pub(crate) fn utf8<'a>(bytes: &'a [u8], meter: &Meter) -> Result<&'a str, ValidationError> {
     meter.step(1 + bytes.len() / 8)?;
     str::from_utf8(bytes).map_err(|_| fault("is not UTF-8"))
 }
@@ -92,7 +92,10 @@ pub(crate) fn from_single(number: f32, meter: &Meter) -> Result<Value, EvalError
 }
 
 /// Converts to the integer type `name`. Accepts a float with no fractional part.
-pub(crate) fn to_integer<T: TryFrom<i128>>(value: &Value, name: &str) -> Result<T, Misfit> {
+pub(crate) fn to_integer<T: TryFrom<i128>>(
+    value: &Value,
+    name: &str,
+) -> Result<T, ValidationError> {
     let number = match value {
         Value::Int(number) => Some(i128::from(*number)),
         Value::Float(number) if number.fract() == 0.0 => Some(*number as i128),
@@ -103,11 +106,11 @@ pub(crate) fn to_integer<T: TryFrom<i128>>(value: &Value, name: &str) -> Result<
 }
 
 #[cold]
-pub(crate) fn out_of_range(name: &str) -> Misfit {
+pub(crate) fn out_of_range(name: &str) -> ValidationError {
     fault(format!("is out of range for {name}"))
 }
 
-pub(crate) fn to_double(value: &Value) -> Result<f64, Misfit> {
+pub(crate) fn to_double(value: &Value) -> Result<f64, ValidationError> {
     let number = match value {
         Value::Int(number) => Some(*number as f64),
         Value::Float(number) => Some(*number),
@@ -117,23 +120,23 @@ pub(crate) fn to_double(value: &Value) -> Result<f64, Misfit> {
     number.filter(|number| number.is_finite()).ok_or_else(|| out_of_range("double"))
 }
 
-pub(crate) fn to_float(value: &Value) -> Result<f32, Misfit> {
+pub(crate) fn to_float(value: &Value) -> Result<f32, ValidationError> {
     let number = to_double(value)? as f32;
     if number.is_finite() { Ok(number) } else { Err(out_of_range("float")) }
 }
 
-pub(crate) fn to_bool(value: &Value) -> Result<bool, Misfit> {
+pub(crate) fn to_bool(value: &Value) -> Result<bool, ValidationError> {
     match value {
         Value::Bool(flag) => Ok(*flag),
         _ => Err(wrong_type(value, "a boolean")),
     }
 }
 
-pub(crate) fn to_text(value: &Value) -> Result<&str, Misfit> {
+pub(crate) fn to_text(value: &Value) -> Result<&str, ValidationError> {
     value.as_str().ok_or_else(|| wrong_type(value, "a string"))
 }
 
-pub(crate) fn to_bytes(value: &Value) -> Result<&[u8], Misfit> {
+pub(crate) fn to_bytes(value: &Value) -> Result<&[u8], ValidationError> {
     match value {
         Value::Bytes(bytes) => Ok(bytes),
         Value::Text(text) => Ok(text.as_bytes()),

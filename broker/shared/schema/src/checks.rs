@@ -1,7 +1,7 @@
 //! Validates a message against the schemas of its topic.
 //!
 //! [`Checks::examine`] runs the checks without building a value, which is enough for a message that
-//! passes unchanged. [`Examination::conclude`] transforms, diverts or flags the others.
+//! passes unchanged. [`CheckResults::conclude`] transforms, diverts or flags the others.
 
 use std::cmp::Reverse;
 
@@ -11,9 +11,12 @@ use broker_sql::sparkplug::CERTIFICATES;
 use broker_sql::{Context, EvalError, Message, Meter};
 use smallvec::SmallVec;
 
-use crate::judgement::outcome_of;
-use crate::made::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, is_mark};
-use crate::{Failure, Habits, Judgement, Made, Passed, Schema, Schemas, Verdict, sparkplug};
+use crate::outcome::outcome_of;
+use crate::owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, is_mark};
+use crate::{
+    Disposition, Failure, OwnedMessage, Passed, PublishHistory, Schema, SchemaReport, Schemas,
+    sparkplug,
+};
 
 /// The schemas of one topic, ordered by name.
 #[derive(Clone, Debug)]
@@ -24,7 +27,7 @@ pub struct Checks {
 
 /// The parts of a message that validation needs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Glance<'a> {
+pub struct CheckInput<'a> {
     /// The topic name, without `$delayed/…`.
     pub topic: &'a str,
     /// The payload.
@@ -37,7 +40,7 @@ pub struct Glance<'a> {
 
 /// Check results for a message, before transformations and failure actions are applied.
 #[derive(Debug)]
-pub struct Examination<'a> {
+pub struct CheckResults<'a> {
     schemas: &'a Schemas,
     meter: Meter,
     steps_at_first: usize,
@@ -60,30 +63,34 @@ impl Checks {
         &self.positions
     }
 
-    /// Runs [`Self::examine`], then [`Examination::conclude`].
+    /// Runs [`Self::examine`], then [`CheckResults::conclude`].
     pub fn judge(
         &self,
         message: &Message,
         context: &Context,
-        habits: Option<&mut Habits>,
-    ) -> Judgement {
+        habits: Option<&mut PublishHistory>,
+    ) -> SchemaReport {
         let Message { topic, payload, retain, properties, .. } = *message;
         let has_marks = properties.user.iter().any(|(name, _)| is_mark(name));
-        self.examine(Glance { topic, payload, retain, has_marks }, habits)
+        self.examine(CheckInput { topic, payload, retain, has_marks }, habits)
             .conclude(message, context)
     }
 
-    /// Whether any schema has behaviour checks, so that a connection needs [`Habits`].
+    /// Whether any schema has behaviour checks, so that a connection needs [`PublishHistory`].
     pub fn needs_habits(&self) -> bool {
         self.positions.iter().any(|&position| has_behaviour(&self.schemas.all()[position]))
     }
 
     /// Validates a message. Behaviour checks run only with a connection's `habits`.
     #[inline]
-    pub fn examine(&self, glance: Glance, mut habits: Option<&mut Habits>) -> Examination<'_> {
-        let Glance { topic, payload, retain, has_marks } = glance;
+    pub fn examine(
+        &self,
+        glance: CheckInput,
+        mut habits: Option<&mut PublishHistory>,
+    ) -> CheckResults<'_> {
+        let CheckInput { topic, payload, retain, has_marks } = glance;
         let meter = Meter::for_gate(payload.len());
-        let mut exam = Examination {
+        let mut exam = CheckResults {
             schemas: &self.schemas,
             steps_at_first: meter.steps_left(),
             meter,
@@ -121,8 +128,8 @@ fn has_behaviour(schema: &Schema) -> bool {
     schema.spec().behaviour != Behaviour::default()
 }
 
-impl Examination<'_> {
-    /// Whether the result is [`Verdict::Pass`], so the caller need only count [`Self::passed`].
+impl CheckResults<'_> {
+    /// Whether the result is [`Disposition::Pass`], so the caller need only count [`Self::passed`].
     #[inline]
     pub fn is_clean(&self) -> bool {
         self.failures.is_empty()
@@ -144,8 +151,9 @@ impl Examination<'_> {
     }
 
     /// Decides the outcome of the validated message. Overrides the context's rule and schemas.
-    pub fn conclude(mut self, message: &Message, context: &Context) -> Judgement {
-        let verdict = if self.is_clean() { Verdict::Pass } else { self.decide(message, context) };
+    pub fn conclude(mut self, message: &Message, context: &Context) -> SchemaReport {
+        let verdict =
+            if self.is_clean() { Disposition::Pass } else { self.decide(message, context) };
         let action = self.strictest().map(|failure| failure.action);
         if let Some(action) = action {
             self.failures.iter_mut().for_each(|failure| failure.outcome = outcome_of(action));
@@ -155,8 +163,8 @@ impl Examination<'_> {
         }
         self.kept_at.dedup();
         let steps = self.steps();
-        let kept = |topic| Made { topic, retain: true, ..Made::of(message) };
-        Judgement {
+        let kept = |topic| OwnedMessage { topic, retain: true, ..OwnedMessage::of(message) };
+        SchemaReport {
             verdict,
             passed: self.passed.into_vec(),
             failures: self.failures,
@@ -213,7 +221,7 @@ impl Examination<'_> {
         self.failures.iter().all(|failure| failure.action == FailureAction::Flag)
     }
 
-    fn decide(&mut self, message: &Message, context: &Context) -> Verdict {
+    fn decide(&mut self, message: &Message, context: &Context) -> Disposition {
         let mut made = None;
         if self.has_transform && self.is_on_its_way() {
             made = self.transform(message, context);
@@ -228,26 +236,26 @@ impl Examination<'_> {
             self.check_moved(made, diverting.map(|failure| failure.schema));
         }
         let Some(failure) = self.strictest() else {
-            let made = made.or_else(|| self.has_marks.then(|| Made::of(message)));
-            return made.map_or(Verdict::Pass, |made| Verdict::Changed(made.into()));
+            let made = made.or_else(|| self.has_marks.then(|| OwnedMessage::of(message)));
+            return made.map_or(Disposition::Pass, |made| Disposition::Changed(made.into()));
         };
         match failure.action {
-            FailureAction::Disconnect => Verdict::Disconnect(failure.reveal()),
-            FailureAction::Refuse => Verdict::Refuse(failure.reveal()),
+            FailureAction::Disconnect => Disposition::Disconnect(failure.reveal()),
+            FailureAction::Refuse => Disposition::Refuse(failure.reveal()),
             FailureAction::Divert | FailureAction::Flag => {
-                let mut made = made.unwrap_or_else(|| Made::of(message));
+                let mut made = made.unwrap_or_else(|| OwnedMessage::of(message));
                 made.mark(FAILURE_PROPERTY, &failure.reveal());
                 if failure.action == FailureAction::Divert {
                     made.mark(ORIGINAL_TOPIC_PROPERTY, message.topic);
                 }
-                Verdict::Changed(made.into())
+                Disposition::Changed(made.into())
             }
         }
     }
 
     /// Chains the transformations of the schemas that the message passed.
-    fn transform(&mut self, message: &Message, context: &Context) -> Option<Made> {
-        let (mut made, mut is_changed) = (Made::of(message), false);
+    fn transform(&mut self, message: &Message, context: &Context) -> Option<OwnedMessage> {
+        let (mut made, mut is_changed) = (OwnedMessage::of(message), false);
         for passed in self.passed.clone() {
             match self.transform_once(passed, &made, message, context) {
                 Ok(None) => {}
@@ -269,10 +277,10 @@ impl Examination<'_> {
     fn transform_once(
         &self,
         passed: Passed,
-        made: &Made,
+        made: &OwnedMessage,
         original: &Message,
         context: &Context,
-    ) -> Result<Option<Made>, EvalError> {
+    ) -> Result<Option<OwnedMessage>, EvalError> {
         let (schema, meter) = (&self.schemas.all()[passed.schema], &self.meter);
         let Some(transform) = &schema.transform else { return Ok(None) };
         // The message is copied, and setting a user property scans all the others.
@@ -293,7 +301,7 @@ impl Examination<'_> {
     }
 
     /// The original message, moved to the schema's diversion topic.
-    fn divert(&mut self, message: &Message, position: usize) -> Option<Made> {
+    fn divert(&mut self, message: &Message, position: usize) -> Option<OwnedMessage> {
         let diversion = self.schemas.all()[position].diversion.as_ref();
         let Some(topic) = diversion.and_then(|diversion| diversion.topic(message)) else {
             for failure in self.failures.iter_mut().filter(|failure| failure.schema == position) {
@@ -303,12 +311,12 @@ impl Examination<'_> {
             }
             return None;
         };
-        Some(Made { topic, retain: false, ..Made::of(message) })
+        Some(OwnedMessage { topic, retain: false, ..OwnedMessage::of(message) })
     }
 
     /// Validates a moved message against the schemas of its new topic. They can only flag or reject
     /// it: it never moves twice, and the publisher did not choose the topic.
-    fn check_moved(&mut self, made: &Made, diverting: Option<usize>) {
+    fn check_moved(&mut self, made: &OwnedMessage, diverting: Option<usize>) {
         if diverting.is_some() {
             self.kept_at.clear();
         }

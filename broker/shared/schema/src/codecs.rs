@@ -2,9 +2,9 @@
 
 use broker_admin_api::{Decoded, SchemaFormat};
 use broker_sql::sparkplug::{Births, name_aliases};
-use broker_sql::{Codecs, Coding, EvalError, Meter, Value};
+use broker_sql::{CodecCall, Codecs, EvalError, Meter, Value};
 
-use crate::format::{Format, Misfit};
+use crate::format::{Format, ValidationError};
 use crate::schema::{Version, first_fit, format_name, format_of};
 use crate::{Schema, Schemas, sparkplug};
 
@@ -13,7 +13,7 @@ const NAME_BYTES_MAX: usize = 120;
 
 /// A payload decoded by a schema.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Read {
+pub struct DecodedPayload {
     /// The schema's name.
     pub schema: String,
     /// The matching version.
@@ -24,8 +24,8 @@ pub struct Read {
     pub value: Value,
 }
 
-impl From<Read> for Decoded {
-    fn from(Read { schema, version, format, value }: Read) -> Self {
+impl From<DecodedPayload> for Decoded {
+    fn from(DecodedPayload { schema, version, format, value }: DecodedPayload) -> Self {
         let read_by = format!("{}, schema {schema}, version {version}", format_name(format));
         Self { read_by, json: value.to_json() }
     }
@@ -36,7 +36,7 @@ impl Schemas {
     ///
     /// # Errors
     /// No schema matches. The error may contain keys of the payload.
-    pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<Read, String> {
+    pub fn decode(&self, topic: &str, payload: &[u8]) -> Result<DecodedPayload, String> {
         let (meter, mut first_reason) = (Meter::for_rule(payload.len(), 1), None);
         for schema in self.covering(topic).into_iter().map(|position| &self.all()[position]) {
             let decode = |version: &Version| self.read(&*version.format, topic, payload, &meter);
@@ -44,7 +44,7 @@ impl Schemas {
                 Ok(Some((version, value))) => {
                     let format = format_of(&schema.spec().versions[version.index]);
                     let schema = schema.name().to_owned();
-                    return Ok(Read { schema, version: version.number, format, value });
+                    return Ok(DecodedPayload { schema, version: version.number, format, value });
                 }
                 Ok(None) => {}
                 Err(misfit) => {
@@ -64,7 +64,7 @@ impl Schemas {
         topic: &str,
         payload: &[u8],
         meter: &Meter,
-    ) -> Result<Value, Misfit> {
+    ) -> Result<Value, ValidationError> {
         let mut value = format.decode(topic, payload, meter)?;
         if sparkplug::is_format(format) {
             name_aliases(&mut value, topic, self.births_of(topic), meter)?;
@@ -75,9 +75,9 @@ impl Schemas {
     /// The result of the first version that succeeds. The outer error means the call failed.
     fn attempt<'s, T, V: Iterator<Item = &'s Version>>(
         &'s self,
-        coding: &Coding,
+        coding: &CodecCall,
         versions: impl FnOnce(&'s Schema) -> V,
-        act: impl Fn(&dyn Format) -> Result<T, Misfit>,
+        act: impl Fn(&dyn Format) -> Result<T, ValidationError>,
     ) -> Result<Result<T, EvalError>, EvalError> {
         let error = |rest: &str| EvalError::new(format!("schema {}{rest}", brief(coding.schema)));
         // The name may come from the message, so the error does not quote it.
@@ -86,16 +86,16 @@ impl Schemas {
         if schema.problem().is_some() {
             return Err(error(" can't be compiled on this broker"));
         }
-        let unfit = |misfit: Misfit| EvalError::new(misfit.reason().at(error("")));
+        let unfit = |misfit: ValidationError| EvalError::new(misfit.reason().at(error("")));
         let is_declared = std::cell::Cell::new(false);
         let attempt = |version: &Version| {
             let is_protobuf = schema.spec().versions[version.index].protobuf.is_some();
             let other =
                 coding.message.filter(|_| is_protobuf).map(|name| version.format.named(name));
             let format = match &other {
-                Some(other) => {
-                    other.as_deref().ok_or_else(|| Misfit::new("", "has no such message type"))?
-                }
+                Some(other) => other
+                    .as_deref()
+                    .ok_or_else(|| ValidationError::new("", "has no such message type"))?,
                 None => &*version.format,
             };
             is_declared.set(true);
@@ -119,8 +119,8 @@ impl Schema {
 }
 
 impl Codecs for Schemas {
-    fn decode(&self, coding: &Coding, payload: &[u8]) -> Result<Value, EvalError> {
-        let Coding { topic, meter, .. } = *coding;
+    fn decode(&self, coding: &CodecCall, payload: &[u8]) -> Result<Value, EvalError> {
+        let CodecCall { topic, meter, .. } = *coding;
         self.attempt(coding, Schema::readers, |format| self.read(format, topic, payload, meter))?
     }
 
@@ -128,12 +128,12 @@ impl Codecs for Schemas {
         self.births_of(topic)
     }
 
-    fn encode(&self, coding: &Coding, value: &Value) -> Result<Vec<u8>, EvalError> {
+    fn encode(&self, coding: &CodecCall, value: &Value) -> Result<Vec<u8>, EvalError> {
         self.attempt(coding, Schema::active, |format| format.encode(value, coding.meter))?
     }
 
-    fn check(&self, coding: &Coding, value: &Value) -> Result<bool, EvalError> {
-        let Coding { topic, meter, .. } = *coding;
+    fn check(&self, coding: &CodecCall, value: &Value) -> Result<bool, EvalError> {
+        let CodecCall { topic, meter, .. } = *coding;
         let check = |format: &dyn Format| match value {
             Value::Text(_) | Value::Bytes(_) => format.check(topic, &value.to_bytes(), meter),
             _ => format.encode(value, meter).map(drop),

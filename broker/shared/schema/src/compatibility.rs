@@ -2,7 +2,7 @@
 
 use broker_config::{Compatibility, SchemaVersion};
 
-use crate::format::Reads;
+use crate::format::CanRead;
 use crate::schema::{Schema, SchemaError, Version, path_of};
 
 impl Schema {
@@ -34,11 +34,11 @@ impl Schema {
                     let (subject, with) =
                         (new.number, format!("{way} compatible with version {}", old.number));
                     match reader.format.reads(&*writer.format) {
-                        Reads::Yes => {}
-                        Reads::Perhaps(change) => {
+                        CanRead::Yes => {}
+                        CanRead::Perhaps(change) => {
                             warnings.push(format!("version {subject} may not be {with}: {change}"));
                         }
-                        Reads::No(change) => {
+                        CanRead::No(change) => {
                             let message = format!(
                                 "version {subject} is not {with}: {change}; undo that change, or \
                                  choose another compatibility"

@@ -3,7 +3,7 @@
 use broker_admin_api::{SchemaDefinition, SchemaFormat, SchemaTestResult};
 use broker_config::{ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema};
 
-use crate::{Mistake, Schema};
+use crate::{CompileError, Schema};
 
 /// The draft as the next version. Protobuf inherits the imports and settings of its newest version.
 pub fn next_version(spec: &SchemaSpec, definition: SchemaDefinition) -> SchemaVersion {
@@ -30,7 +30,7 @@ pub fn try_draft(
     spec: &SchemaSpec,
     before: Option<&Schema>,
     samples: &[(String, Vec<u8>)],
-) -> Result<SchemaTestResult, Mistake> {
+) -> Result<SchemaTestResult, CompileError> {
     let versions = spec.versions.last().cloned().into_iter().collect();
     let (name, topics) = (spec.name.clone(), spec.topics.clone());
     let alone = SchemaSpec { name, topics, versions, ..SchemaSpec::default() };

@@ -9,7 +9,7 @@ use broker_sql::{EvalError, Meter, Value};
 /// A compiled schema definition. All work on a payload is metered.
 pub(crate) trait Format: Any + fmt::Debug + Send + Sync {
     /// Validates a payload. This is on the hot path.
-    fn check(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<(), Misfit>;
+    fn check(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError>;
 
     /// As [`Self::check`], but skips building the error, which can be expensive.
     fn fits(&self, topic: &str, payload: &[u8], meter: &Meter) -> bool {
@@ -17,13 +17,13 @@ pub(crate) trait Format: Any + fmt::Debug + Send + Sync {
     }
 
     /// Validates and decodes a payload.
-    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, Misfit>;
+    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError>;
 
     /// Encodes a value as a valid payload.
-    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit>;
+    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError>;
 
     /// Whether this accepts every payload that `writer` does. `No` if the formats differ.
-    fn reads(&self, writer: &dyn Format) -> Reads;
+    fn reads(&self, writer: &dyn Format) -> CanRead;
 
     /// Warnings about likely mistakes in the definition.
     fn doubts(&self) -> &[String] {
@@ -43,7 +43,7 @@ pub(crate) trait Format: Any + fmt::Debug + Send + Sync {
 
 /// Whether one definition reads the payloads of another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reads {
+pub(crate) enum CanRead {
     Yes,
     /// Unknown, or only unusual payloads fail. The text describes the difference.
     Perhaps(String),
@@ -59,14 +59,14 @@ pub(crate) const MISSING: &str = "is missing";
 
 /// A payload validation error. It quotes no value, and displays only declared keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Misfit {
+pub struct ValidationError {
     /// The field, such as `readings[2].temperature`; empty for the whole payload.
     pub field: Sensitive,
     /// The text that follows the field name, such as `is above the maximum of 200`.
     pub fault: String,
 }
 
-impl Misfit {
+impl ValidationError {
     pub(crate) fn new(field: impl Into<Sensitive>, fault: impl Into<String>) -> Self {
         Self { field: field.into(), fault: fault.into() }
     }
@@ -85,13 +85,13 @@ impl Misfit {
     }
 }
 
-impl From<EvalError> for Misfit {
+impl From<EvalError> for ValidationError {
     fn from(error: EvalError) -> Self {
         Self::new("", format!("can't be checked: {error}"))
     }
 }
 
-impl fmt::Display for Misfit {
+impl fmt::Display for ValidationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.reason().fmt(f)
     }
@@ -99,14 +99,14 @@ impl fmt::Display for Misfit {
 
 /// A compile error in a schema definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistake {
+pub struct CompileError {
     /// The 1-based line and column.
     pub place: Option<(u32, u32)>,
     /// The problem and its fix, with the file name if the error is in an import.
     pub message: String,
 }
 
-impl fmt::Display for Mistake {
+impl fmt::Display for CompileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some((line, column)) = self.place {
             write!(f, "line {line}, column {column}: ")?;

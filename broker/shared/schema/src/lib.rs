@@ -1,7 +1,7 @@
 //! Payload schemas: formats, versions and message validation.
 //!
 //! [`Schema::compile`] compiles one spec. [`Schemas`] contains a broker's schemas and returns a
-//! topic's [`Checks`], which produce a [`Judgement`]. See `docs/reference/schemas.md`.
+//! topic's [`Checks`], which produce a [`SchemaReport`]. See `docs/reference/schemas.md`.
 
 mod asyncapi;
 mod avro;
@@ -12,12 +12,12 @@ mod codecs;
 mod compatibility;
 mod divert;
 pub mod dry_run;
-mod fill;
 mod format;
 mod infer;
+mod inline_files;
 mod json;
-mod judgement;
-mod made;
+mod outcome;
+mod owned_message;
 mod protobuf;
 mod record;
 mod schema;
@@ -25,14 +25,14 @@ mod schemas;
 mod sparkplug;
 
 pub use asyncapi::asyncapi;
-pub use behaviour::Habits;
-pub use checks::{Checks, Examination, Glance};
-pub use codecs::Read;
-pub use fill::fill;
-pub use format::{Misfit, Mistake};
+pub use behaviour::PublishHistory;
+pub use checks::{CheckInput, CheckResults, Checks};
+pub use codecs::DecodedPayload;
+pub use format::{CompileError, ValidationError};
 pub use infer::infer;
-pub use judgement::{Failure, Judgement, Passed, Verdict, outcome_of};
-pub use made::{FAILURE_PROPERTY, Made, ORIGINAL_TOPIC_PROPERTY, is_mark};
+pub use inline_files::fill;
+pub use outcome::{Disposition, Failure, Passed, SchemaReport, outcome_of};
+pub use owned_message::{FAILURE_PROPERTY, ORIGINAL_TOPIC_PROPERTY, OwnedMessage, is_mark};
 pub use record::SchemaRecord;
 pub use schema::{Schema, SchemaError, format_name, format_of};
 pub use schemas::Schemas;

@@ -8,7 +8,7 @@ use broker_config::{EntryError, FailureAction, KeyPath, SchemaSpec, SchemaVersio
 use broker_sql::{Meter, SyntaxError, Transform};
 
 use crate::divert::Diversion;
-use crate::format::{Format, Misfit, Mistake};
+use crate::format::{CompileError, Format, ValidationError};
 use crate::{avro, json, protobuf, sparkplug};
 
 /// A compiled schema.
@@ -38,24 +38,27 @@ pub struct SchemaError {
     /// The key, such as `versions[0].json_schema` or `transform`.
     pub path: KeyPath,
     /// The error. Its position is relative to that key's text.
-    pub mistake: Mistake,
+    pub mistake: CompileError,
 }
 
 impl SchemaError {
     pub(crate) fn new(path: impl Into<KeyPath>, message: impl fmt::Display) -> Self {
-        Self { path: path.into(), mistake: Mistake { place: None, message: message.to_string() } }
+        Self {
+            path: path.into(),
+            mistake: CompileError { place: None, message: message.to_string() },
+        }
     }
 
     pub(crate) fn of_syntax(path: &'static str, error: SyntaxError) -> Self {
         let SyntaxError { line, column, message } = error;
         let place = u32::try_from(line).ok().zip(u32::try_from(column).ok());
-        Self { path: path.into(), mistake: Mistake { place, message } }
+        Self { path: path.into(), mistake: CompileError { place, message } }
     }
 
     /// Attributes the error to the `[[schema]]` with this name.
     #[must_use]
     pub fn of(self, name: &str) -> EntryError {
-        broker_config::Mistake::new(self.path, self.mistake).of("schema", name)
+        broker_config::KeyError::new(self.path, self.mistake).of("schema", name)
     }
 }
 
@@ -120,7 +123,7 @@ impl Schema {
     ///
     /// # Errors
     /// No version matches.
-    pub fn check(&self, topic: &str, payload: &[u8]) -> Result<Option<u32>, Misfit> {
+    pub fn check(&self, topic: &str, payload: &[u8]) -> Result<Option<u32>, ValidationError> {
         self.fit(topic, payload, &Meter::for_gate(payload.len())).map(|fit| fit.map(|it| it.number))
     }
 
@@ -130,9 +133,12 @@ impl Schema {
         topic: &str,
         payload: &[u8],
         meter: &Meter,
-    ) -> Result<Option<&Version>, Misfit> {
+    ) -> Result<Option<&Version>, ValidationError> {
         if self.problem.is_some() {
-            return Err(Misfit::new("", "can't be checked: this broker can't compile the schema"));
+            return Err(ValidationError::new(
+                "",
+                "can't be checked: this broker can't compile the schema",
+            ));
         }
         // If an older version matches, there is no need to build errors for the newer ones.
         if self.active().nth(1).is_some()
@@ -166,9 +172,9 @@ impl Schema {
 pub(crate) fn first_fit<'v, T>(
     versions: impl Iterator<Item = &'v Version>,
     meter: &Meter,
-    attempt: impl Fn(&Version) -> Result<T, Misfit>,
-) -> Result<Option<(&'v Version, T)>, Misfit> {
-    let mut closest: Option<Misfit> = None;
+    attempt: impl Fn(&Version) -> Result<T, ValidationError>,
+) -> Result<Option<(&'v Version, T)>, ValidationError> {
+    let mut closest: Option<ValidationError> = None;
     for version in versions {
         let misfit = match attempt(version) {
             Ok(result) => return Ok(Some((version, result))),
@@ -182,13 +188,13 @@ pub(crate) fn first_fit<'v, T>(
     closest.map_or(Ok(None), Err)
 }
 
-fn compile(version: &SchemaVersion) -> Result<Box<dyn Format>, Mistake> {
+fn compile(version: &SchemaVersion) -> Result<Box<dyn Format>, CompileError> {
     let SchemaVersion { json_schema, protobuf, avro, sparkplug_b, .. } = version;
     let texts = json_schema.iter().chain(avro).map(|text| &text.file);
     if texts.chain(protobuf.iter().map(|protobuf| &protobuf.file)).any(Option::is_some) {
         let message =
             "specify the definition inline: only broker.toml can refer to a file".to_owned();
-        return Err(Mistake { place: None, message });
+        return Err(CompileError { place: None, message });
     }
     match (json_schema, protobuf, avro) {
         (Some(text), ..) => json::compile(text),

@@ -56,7 +56,7 @@ impl Schemas {
         self.0.births.as_deref().filter(|_| self.covering(topic).iter().any(is_aware))
     }
 
-    /// All schemas. A [`crate::Judgement`] refers to them by index in this slice.
+    /// All schemas. A [`crate::SchemaReport`] refers to them by index in this slice.
     #[inline]
     pub fn all(&self) -> &[Arc<Schema>] {
         &self.0.all

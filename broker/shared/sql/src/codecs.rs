@@ -10,19 +10,19 @@ pub trait Codecs: fmt::Debug + Sync {
     ///
     /// # Errors
     /// The schema is unknown, the payload is invalid, or the budget is exceeded.
-    fn decode(&self, coding: &Coding, payload: &[u8]) -> Result<Value, EvalError>;
+    fn decode(&self, coding: &CodecCall, payload: &[u8]) -> Result<Value, EvalError>;
 
     /// Encodes a payload.
     ///
     /// # Errors
     /// The schema is unknown, the value is invalid, or the budget is exceeded.
-    fn encode(&self, coding: &Coding, value: &Value) -> Result<Vec<u8>, EvalError>;
+    fn encode(&self, coding: &CodecCall, value: &Value) -> Result<Vec<u8>, EvalError>;
 
     /// Whether a string or binary value is a valid payload, or another value can be encoded.
     ///
     /// # Errors
     /// The schema is unknown, or the budget is exceeded.
-    fn check(&self, coding: &Coding, value: &Value) -> Result<bool, EvalError>;
+    fn check(&self, coding: &CodecCall, value: &Value) -> Result<bool, EvalError>;
 
     /// The Sparkplug births, if the broker keeps them for this topic.
     fn births(&self, _topic: &str) -> Option<&dyn crate::sparkplug::Births> {
@@ -32,7 +32,7 @@ pub trait Codecs: fmt::Debug + Sync {
 
 /// The arguments of a schema function call.
 #[derive(Clone, Copy, Debug)]
-pub struct Coding<'a> {
+pub struct CodecCall<'a> {
     /// The schema's name.
     pub schema: &'a str,
     /// A Protobuf message type that overrides the schema's default.

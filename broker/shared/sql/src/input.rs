@@ -11,7 +11,7 @@ use crate::error::{Result, fail};
 use crate::functions::from_hex;
 use crate::meter::Meter;
 use crate::path::Walker;
-use crate::{Codecs, Event, Map, Reading, Value};
+use crate::{Codecs, Event, Map, SharedInput, Value};
 
 /// A published message. An event is a message on its topic, with its fields as a JSON object.
 #[derive(Clone, Copy, Debug, Default)]
@@ -95,7 +95,7 @@ pub(crate) struct Input<'a> {
     event: Option<(Event, Arc<Map>)>,
     draws: Cell<u64>,
     pub(crate) context: &'a Context<'a>,
-    pub(crate) reading: &'a Arc<Reading>,
+    pub(crate) reading: &'a Arc<SharedInput>,
     pub(crate) meter: Rc<Meter>,
 }
 
@@ -103,7 +103,7 @@ impl<'a> Input<'a> {
     pub(crate) fn new(
         message: &'a Message,
         context: &'a Context,
-        reading: &'a Arc<Reading>,
+        reading: &'a Arc<SharedInput>,
         meter: Rc<Meter>,
     ) -> Result<Self> {
         let event =

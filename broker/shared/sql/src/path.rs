@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::error::Result;
 use crate::meter::Meter;
-use crate::{Map, Reading, Value, json};
+use crate::{Map, SharedInput, Value, json};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -69,7 +69,7 @@ impl fmt::Display for Path {
 /// Follows paths in the values of one message.
 #[derive(Clone, Copy)]
 pub(crate) struct Walker<'a> {
-    pub(crate) reading: &'a Reading,
+    pub(crate) reading: &'a SharedInput,
     pub(crate) meter: &'a Meter,
 }
 

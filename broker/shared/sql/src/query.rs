@@ -12,7 +12,8 @@ use crate::limits::ROWS_MAX;
 use crate::parser::Purpose;
 use crate::row::{ROW_INDEX, ROW_KEY, Unselected};
 use crate::{
-    Context, EvalError, Event, Message, Path, Reading, Row, SyntaxError, Template, Value, parser,
+    Context, EvalError, Event, Message, Path, Row, SharedInput, SyntaxError, Template, Value,
+    parser,
 };
 
 /// A `SELECT` or `FOREACH` statement. Clones share it.
@@ -119,7 +120,7 @@ impl Query {
     /// # Errors
     /// Evaluation fails for this message, or exceeds a limit. The error is not retryable.
     pub fn run(&self, message: &Message, context: &Context) -> Result<Vec<Row>, EvalError> {
-        self.run_among(&Arc::new(Reading::new(message.payload.len(), 1)), message, context)
+        self.run_among(&Arc::new(SharedInput::new(message.payload.len(), 1)), message, context)
     }
 
     /// As [`Query::run`], for one of the rules that share a `reading` of this message.
@@ -128,7 +129,7 @@ impl Query {
     /// As [`Query::run`].
     pub fn run_among(
         &self,
-        reading: &Arc<Reading>,
+        reading: &Arc<SharedInput>,
         message: &Message,
         context: &Context,
     ) -> Result<Vec<Row>, EvalError> {

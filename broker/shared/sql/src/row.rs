@@ -10,7 +10,7 @@ use crate::functions::uuid_text;
 use crate::input::Input;
 use crate::meter::Meter;
 use crate::path::Walker;
-use crate::{EvalError, Message, Path, Reading, Value};
+use crate::{EvalError, Message, Path, SharedInput, Value};
 
 /// The placeholder that tells the rows of a `FOREACH` apart.
 pub const ROW_INDEX: &str = "row_index";
@@ -26,7 +26,7 @@ pub struct Row {
     /// The broker that received the message, and when.
     receipt: (u64, i64),
     fields: Value,
-    reading: Arc<Reading>,
+    reading: Arc<SharedInput>,
     pub(crate) meter: Rc<Meter>,
     unselected: Option<Unselected>,
 }

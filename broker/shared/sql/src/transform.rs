@@ -8,8 +8,8 @@ use crate::input::Input;
 use crate::parser::{self, Purpose};
 use crate::path::Step;
 use crate::query::Statement;
-use crate::reading::read_payload;
-use crate::{Context, EvalError, Map, Message, Meter, Path, Reading, SyntaxError, Value, json};
+use crate::shared_input::read_payload;
+use crate::{Context, EvalError, Map, Message, Meter, Path, SharedInput, SyntaxError, Value, json};
 
 /// Columns below this name set parts of the message.
 const PARTS_ROOT: &str = "mqtt";
@@ -72,7 +72,7 @@ impl Transform {
             meter.allocate(message.payload.len())?;
             decoded = decode()?.map_or_else(|| read_payload(message.payload, meter), Ok);
         }
-        let reading = Arc::new(Reading::of_decoded(message.payload.len(), decoded));
+        let reading = Arc::new(SharedInput::of_decoded(message.payload.len(), decoded));
         meter.lend(|meter| {
             let input = Input::new(message, context, &reading, meter)?;
             let Some(mut scope) = self.0.select(input)? else { return Ok(None) };

@@ -12,7 +12,7 @@ mod tests;
 use std::sync::Arc;
 
 use broker_extension::abi::PREFIX;
-use broker_extension::{Hooks, Host, Instance, ModuleFacts, Program};
+use broker_extension::{Hooks, Host, Instance, ModuleMetadata, Program};
 use wasmi::{CompilationMode, Config, Engine, Linker, Module};
 
 use instance::{Data, Running};
@@ -43,7 +43,7 @@ pub fn load(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
 }
 
 fn compile(bytes: &[u8]) -> Result<Arc<dyn Program>, String> {
-    ModuleFacts::check_size(bytes.len())?;
+    ModuleMetadata::check_size(bytes.len())?;
     match bytes {
         [0, b'a', b's', b'm', _, _, 1, 0, ..] => {
             return Err(

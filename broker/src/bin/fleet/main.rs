@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use broker::args::{Args, Command, RunArgs};
-use broker::listener::{Clients, Entrance};
+use broker::listener::{Clients, MemoryListener};
 use broker_process::telemetry;
 use clap::Parser as _;
 use tokio::sync::{Mutex, Semaphore, mpsc};
@@ -43,7 +43,7 @@ fn main() -> anyhow::Result<()> {
     if let Ok(plan) = std::env::var("DUNLIN_FLEET") {
         orders.try_send(Plan::parse(&plan).context("DUNLIN_FLEET")?)?;
         if args.exit_when_stdin_closes {
-            broker::shutdown::stop_when_stdin_closes()?;
+            broker::signals::stop_when_stdin_closes()?;
         }
     } else {
         std::thread::spawn(move || read_plans(&orders));
@@ -66,7 +66,7 @@ fn read_plans(orders: &mpsc::Sender<Plan>) {
     std::process::exit(result.is_err().into());
 }
 
-async fn connect_all(mut plans: mpsc::Receiver<Plan>, entrance: Entrance) {
+async fn connect_all(mut plans: mpsc::Receiver<Plan>, entrance: MemoryListener) {
     let entrance = Arc::new(Mutex::new(entrance));
     let mut fleets = tokio::task::JoinSet::new();
     while let Some(plan) = plans.recv().await {
@@ -76,7 +76,7 @@ async fn connect_all(mut plans: mpsc::Receiver<Plan>, entrance: Entrance) {
 }
 
 /// Connects every device, and reconnects it after a disconnect.
-async fn connect(plan: Plan, entrance: Arc<Mutex<Entrance>>) {
+async fn connect(plan: Plan, entrance: Arc<Mutex<MemoryListener>>) {
     // It holds each device at most once.
     let (closed, mut returning) = mpsc::channel(plan.count.max(1) as usize);
     let mut due: Vec<u32> = (0..plan.count).collect();

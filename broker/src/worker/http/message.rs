@@ -15,7 +15,7 @@ use percent_encoding::percent_decode;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::answer::Answer;
+use super::response::HttpOutcome;
 
 /// The headers that carry properties.
 pub(super) mod header {
@@ -67,27 +67,27 @@ struct Line<'a> {
 
 impl Message {
     /// Applies a query parameter.
-    pub(super) fn set(&mut self, name: &str, value: String) -> Result<(), Answer> {
+    pub(super) fn set(&mut self, name: &str, value: String) -> Result<(), HttpOutcome> {
         match (name, value.to_ascii_lowercase().as_str()) {
             ("qos", "0") => self.qos = QoS::AtMostOnce,
             ("qos", "1") => self.qos = QoS::AtLeastOnce,
             ("qos", _) => {
-                return Err(Answer::bad(
+                return Err(HttpOutcome::bad(
                     "qos must be 0 or 1: an Idempotency-Key prevents duplicates",
                 ));
             }
             ("retain", word) => {
                 self.retain =
-                    word.parse().map_err(|_| Answer::bad("retain must be true or false"))?;
+                    word.parse().map_err(|_| HttpOutcome::bad("retain must be true or false"))?;
             }
             ("messageExpiry", seconds) => {
-                let bad = |_| Answer::bad("the message expiry must be a number of seconds");
+                let bad = |_| HttpOutcome::bad("the message expiry must be a number of seconds");
                 self.expiry_seconds = Some(seconds.parse().map_err(bad)?);
             }
             ("contentType", _) => self.content_type = Some(value),
             ("responseTopic", _) => self.response_topic = Some(value),
             _ => {
-                return Err(Answer::bad(format!(
+                return Err(HttpOutcome::bad(format!(
                     "there is no parameter {name:?}: use qos, retain, contentType, messageExpiry, \
                      responseTopic or reply"
                 )));
@@ -97,7 +97,7 @@ impl Message {
     }
 
     /// Reads message properties from the request headers.
-    pub(super) fn read_headers(&mut self, headers: &HeaderMap) -> Result<(), Answer> {
+    pub(super) fn read_headers(&mut self, headers: &HeaderMap) -> Result<(), HttpOutcome> {
         // curl labels every body as a form by default.
         let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         self.content_type =
@@ -119,7 +119,7 @@ impl Message {
                     for pair in value.split(|byte| *byte == b',').map(<[u8]>::trim_ascii) {
                         let advice = "write Mqtt-User-Property: NAME=VALUE, with %2C for a comma";
                         let at = pair.iter().position(|byte| *byte == b'=');
-                        let at = at.ok_or_else(|| Answer::bad(advice))?;
+                        let at = at.ok_or_else(|| HttpOutcome::bad(advice))?;
                         let pair = (unescape(name, &pair[..at])?, unescape(name, &pair[at + 1..])?);
                         self.user_properties.push(pair);
                     }
@@ -131,16 +131,16 @@ impl Message {
     }
 
     /// The message of a line, with this one's QoS and retain flag as defaults.
-    pub(super) fn of_line(&self, text: &[u8]) -> Result<Self, Answer> {
+    pub(super) fn of_line(&self, text: &[u8]) -> Result<Self, HttpOutcome> {
         let unreadable = |error: serde_json::Error| {
             let advice = "send one object per line (with curl, use --data-binary)";
             let why = error.to_string();
-            Answer::bad(format!("the line is not a valid JSON message: {why:.300}; {advice}"))
+            HttpOutcome::bad(format!("the line is not a valid JSON message: {why:.300}; {advice}"))
         };
         let line: Line<'_> = serde_json::from_slice(text).map_err(unreadable)?;
         let payload = match (line.payload.map(RawValue::get), line.payload_base64) {
             (Some(_), Some(_)) => {
-                return Err(Answer::bad("specify payload or payloadBase64, not both"));
+                return Err(HttpOutcome::bad("specify payload or payloadBase64, not both"));
             }
             (Some(json), None) if json.starts_with('"') => {
                 serde_json::from_str::<String>(json).map_err(unreadable)?.into_bytes()
@@ -172,12 +172,12 @@ impl Message {
         Ok(message)
     }
 
-    fn set_format(&mut self, word: &[u8]) -> Result<(), Answer> {
+    fn set_format(&mut self, word: &[u8]) -> Result<(), HttpOutcome> {
         self.is_utf8 = match word {
             b"UTF8_DATA" => true,
             b"UNSPECIFIED_BYTES" => false,
             _ => {
-                return Err(Answer::bad(
+                return Err(HttpOutcome::bad(
                     "the payload format must be UTF8_DATA or UNSPECIFIED_BYTES",
                 ));
             }
@@ -185,18 +185,26 @@ impl Message {
         Ok(())
     }
 
-    fn add_user_properties(&mut self, json: &[u8]) -> Result<(), Answer> {
+    fn add_user_properties(&mut self, json: &[u8]) -> Result<(), HttpOutcome> {
         if json.len() > LINE_PROPERTY_BYTES_MAX {
-            return Err(Answer::too_large("the list of user properties", LINE_PROPERTY_BYTES_MAX));
+            return Err(HttpOutcome::too_large(
+                "the list of user properties",
+                LINE_PROPERTY_BYTES_MAX,
+            ));
         }
-        let list: Vec<BTreeMap<String, String>> = serde_json::from_slice(json)
-            .map_err(|_| Answer::bad(r#"write user properties as [{"NAME": "VALUE"}, ...]"#))?;
+        let list: Vec<BTreeMap<String, String>> = serde_json::from_slice(json).map_err(|_| {
+            HttpOutcome::bad(r#"write user properties as [{"NAME": "VALUE"}, ...]"#)
+        })?;
         self.user_properties.extend(list.into_iter().flatten());
         Ok(())
     }
 
     /// Encodes a PUBLISH that the engine can decode, at QoS 1 so that it is acknowledged.
-    pub(super) fn packet(&self, id: PacketId, limits: &DecodeLimits) -> Result<Vec<u8>, Answer> {
+    pub(super) fn packet(
+        &self,
+        id: PacketId,
+        limits: &DecodeLimits,
+    ) -> Result<Vec<u8>, HttpOutcome> {
         check_topic(&self.topic, limits.topic_levels_max)?;
         let pairs: Vec<_> = self.user_properties.iter().map(|(k, v)| (&**k, &**v)).collect();
         let publish = Publish {
@@ -217,36 +225,43 @@ impl Message {
             payload: &self.payload,
         };
         let (mut packet, version) = (Vec::new(), ProtocolVersion::V5);
-        publish.encode(version, &mut packet).map_err(|error| Answer::bad(error.to_string()))?;
+        publish
+            .encode(version, &mut packet)
+            .map_err(|error| HttpOutcome::bad(error.to_string()))?;
         if packet.len() > limits.packet_bytes_max {
             let what = "the message with its topic and properties";
-            return Err(Answer::too_large(what, limits.packet_bytes_max));
+            return Err(HttpOutcome::too_large(what, limits.packet_bytes_max));
         }
-        decode(&packet, Some(version), limits).map_err(|error| Answer::bad(error.to_string()))?;
+        decode(&packet, Some(version), limits)
+            .map_err(|error| HttpOutcome::bad(error.to_string()))?;
         Ok(packet)
     }
 }
 
-pub(super) fn check_topic(topic: &str, levels_max: usize) -> Result<(), Answer> {
+pub(super) fn check_topic(topic: &str, levels_max: usize) -> Result<(), HttpOutcome> {
     TopicName::parse(topic, levels_max).map(drop).map_err(|error| match error {
-        TopicError::WildcardInName => Answer::bad(
+        TopicError::WildcardInName => HttpOutcome::bad(
             "a topic name cannot contain the wildcards + or #: in a URL, write a space as %20",
         ),
-        error => Answer::bad(format!("the topic {error}")),
+        error => HttpOutcome::bad(format!("the topic {error}")),
     })
 }
 
 /// Decodes `%XX` once, leaving `+` unchanged.
-pub(super) fn unescape(what: &str, text: &[u8]) -> Result<String, Answer> {
+pub(super) fn unescape(what: &str, text: &[u8]) -> Result<String, HttpOutcome> {
     let is_escape =
         |rest: &[u8]| rest.get(..2).is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit));
     if !text.split(|byte| *byte == b'%').skip(1).all(is_escape) {
-        return Err(Answer::bad(format!("{what} has a % without two hex digits: write it as %25")));
+        return Err(HttpOutcome::bad(format!(
+            "{what} has a % without two hex digits: write it as %25"
+        )));
     }
     let decoded = percent_decode(text).decode_utf8();
-    decoded.map(String::from).map_err(|_| Answer::bad(format!("{what} is not UTF-8: é is %C3%A9")))
+    decoded
+        .map(String::from)
+        .map_err(|_| HttpOutcome::bad(format!("{what} is not UTF-8: é is %C3%A9")))
 }
 
-fn from_base64(what: &str, text: &[u8]) -> Result<Vec<u8>, Answer> {
-    STANDARD.decode(text).map_err(|_| Answer::bad(format!("{what} must be base64")))
+fn from_base64(what: &str, text: &[u8]) -> Result<Vec<u8>, HttpOutcome> {
+    STANDARD.decode(text).map_err(|_| HttpOutcome::bad(format!("{what} must be base64")))
 }

@@ -12,11 +12,11 @@
 //! | `shared` | quotas, memory and counters of all workers |
 //! | `response` | statuses, headers and bodies |
 
-mod answer;
-mod link;
+mod client;
 mod message;
 mod pipe;
 mod request;
+mod response;
 mod routes;
 mod serve;
 mod shared;

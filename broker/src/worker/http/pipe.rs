@@ -14,7 +14,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::ReadBuf;
 use tokio::sync::Notify;
 
-use super::answer::{self, Answer};
+use super::response::{self, HttpOutcome};
 use broker_cluster::threads::MemorySocket;
 use broker_process::sync::lock;
 
@@ -34,12 +34,12 @@ pub(super) struct Pipe {
     reader: Option<Waker>,
     pub(super) task: Option<Waker>,
     /// At most one for each packet that was sent. CONNACK has the identifier 1.
-    pub(super) acks: VecDeque<(PacketId, Answer)>,
+    pub(super) acks: VecDeque<(PacketId, HttpOutcome)>,
     /// The identifier filters out messages for earlier requests.
     pub(super) wanted: Option<(SubscriptionId, Wanted)>,
     pub(super) message: Option<Response>,
     /// Why the engine has ended the login.
-    pub(super) end: Option<Answer>,
+    pub(super) end: Option<HttpOutcome>,
 }
 
 impl Pipe {
@@ -51,22 +51,24 @@ impl Pipe {
     fn take(&mut self, packet: &Packet<'_>) {
         match packet {
             Packet::ConnAck(ack) => {
-                let answer = Answer::of(ack.reason_code, ack.properties.reason_string);
+                let answer = HttpOutcome::of(ack.reason_code, ack.properties.reason_string);
                 self.acks.push_back((PacketId::MIN, answer));
             }
             Packet::PubAck(ack) => {
-                self.acks
-                    .push_back((ack.packet_id, Answer::of(ack.reason_code, ack.reason_string)));
+                self.acks.push_back((
+                    ack.packet_id,
+                    HttpOutcome::of(ack.reason_code, ack.reason_string),
+                ));
             }
             Packet::SubAck(ack) => {
-                let answer = |code| (ack.packet_id, Answer::of(code, ack.reason_string));
+                let answer = |code| (ack.packet_id, HttpOutcome::of(code, ack.reason_string));
                 self.acks.extend(ack.reason_codes.iter().map(answer));
             }
             Packet::Disconnect(end) if end.reason_code.is_error() => {
-                self.end = Some(Answer::of(end.reason_code, end.reason_string));
+                self.end = Some(HttpOutcome::of(end.reason_code, end.reason_string));
             }
             Packet::Publish(publish) if self.message.is_none() && self.wants(publish) => {
-                self.message = Some(answer::of_message(publish));
+                self.message = Some(response::of_message(publish));
             }
             _ => {}
         }
@@ -127,7 +129,7 @@ impl MemorySocket for WorkerEnd {
 
     fn shut_down(&self) {
         let mut pipe = lock(&self.pipe);
-        pipe.end.get_or_insert(Answer::unavailable("this broker is unavailable: try again"));
+        pipe.end.get_or_insert(HttpOutcome::unavailable("this broker is unavailable: try again"));
         [pipe.task.take(), pipe.reader.take()].into_iter().flatten().for_each(Waker::wake);
         self.closing.notify_one();
     }

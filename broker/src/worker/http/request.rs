@@ -9,8 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use zeroize::Zeroizing;
 
-use super::answer::Answer;
 use super::message::{Message, unescape};
+use super::response::HttpOutcome;
 use crate::worker::Credentials;
 
 /// The longest wait for a device's reply.
@@ -19,7 +19,7 @@ const REPLY_MAX: Duration = Duration::from_secs(60);
 const KEY_BYTES_MAX: usize = 255;
 
 /// The requested operation.
-pub(super) enum Asked {
+pub(super) enum Operation {
     /// One message, still without its payload, and how long to wait for a reply.
     Publish(Message, Option<Duration>),
     /// JSON lines, with their defaults.
@@ -37,31 +37,31 @@ pub(super) fn method_of(path: &str) -> Option<&'static str> {
 }
 
 /// Rejects invalid requests before authentication.
-pub(super) fn screen(head: &Parts) -> Result<(), Answer> {
+pub(super) fn screen(head: &Parts) -> Result<(), HttpOutcome> {
     // Browsers attach stored passwords and certificates to cross-origin requests.
     if head.headers.contains_key(ORIGIN)
         || head.headers.get("sec-fetch-site").is_some_and(|site| site != "none")
     {
         let text =
             "web pages may not use this listener: use MQTT over WebSocket, or send no Origin";
-        return Err(Answer::new(StatusCode::FORBIDDEN, text));
+        return Err(HttpOutcome::new(StatusCode::FORBIDDEN, text));
     }
     let routes = "use POST /topics/TOPIC, POST /topics or GET /retained/TOPIC";
     match method_of(head.uri.path()) {
-        None => Err(Answer::new(StatusCode::NOT_FOUND, routes)),
+        None => Err(HttpOutcome::new(StatusCode::NOT_FOUND, routes)),
         Some(method) if head.method != method => {
-            Err(Answer::new(StatusCode::METHOD_NOT_ALLOWED, routes))
+            Err(HttpOutcome::new(StatusCode::METHOD_NOT_ALLOWED, routes))
         }
         Some(_) if head.headers.get(CONTENT_ENCODING).is_some_and(|it| it != "identity") => {
             let text = "compressed bodies are not supported: omit Content-Encoding";
-            Err(Answer::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+            Err(HttpOutcome::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
         }
         Some(_) => Ok(()),
     }
 }
 
 /// Reads a [screened](screen) request. The path is not normalised: `a//b` and `a/../b` are topics.
-pub(super) fn read(head: &Parts) -> Result<Asked, Answer> {
+pub(super) fn read(head: &Parts) -> Result<Operation, HttpOutcome> {
     let topic = head.uri.path().splitn(3, '/').nth(2);
     let topic = topic.map(|topic| unescape("the topic", topic.as_bytes())).transpose()?;
     let (mut message, mut reply) = (Message::default(), None);
@@ -73,45 +73,47 @@ pub(super) fn read(head: &Parts) -> Result<Asked, Answer> {
         let value = unescape(name, value.as_bytes())?;
         match name {
             _ if head.method == Method::GET => {
-                return Err(Answer::bad("/retained has no parameters: write a topic's ? as %3F"));
+                return Err(HttpOutcome::bad(
+                    "/retained has no parameters: write a topic's ? as %3F",
+                ));
             }
             _ if topic.is_none() && !["qos", "retain"].contains(&name) => {
-                return Err(Answer::bad("a batch accepts only the parameters qos and retain"));
+                return Err(HttpOutcome::bad("a batch accepts only the parameters qos and retain"));
             }
             "reply" => reply = Some(reply_time(&value)?),
             _ => message.set(name, value)?,
         }
     }
     Ok(match topic {
-        None => Asked::Batch(message),
-        Some(topic) if head.method == Method::GET => Asked::Retained(topic),
+        None => Operation::Batch(message),
+        Some(topic) if head.method == Method::GET => Operation::Retained(topic),
         Some(topic) => {
             message.topic = topic;
-            Asked::Publish(message, reply)
+            Operation::Publish(message, reply)
         }
     })
 }
 
-fn reply_time(text: &str) -> Result<Duration, Answer> {
+fn reply_time(text: &str) -> Result<Duration, HttpOutcome> {
     let time = text.parse::<jiff::SignedDuration>().ok().and_then(|it| Duration::try_from(it).ok());
     time.filter(|time| !time.is_zero() && *time <= REPLY_MAX)
-        .ok_or_else(|| Answer::bad("reply must be a time of at most 60s, such as 5s or 500ms"))
+        .ok_or_else(|| HttpOutcome::bad("reply must be a time of at most 60s, such as 5s or 500ms"))
 }
 
 /// Reads a header that must not be repeated.
 pub(super) fn single<'a>(
     headers: &'a HeaderMap,
     name: &str,
-) -> Result<Option<&'a HeaderValue>, Answer> {
+) -> Result<Option<&'a HeaderValue>, HttpOutcome> {
     match headers.get_all(name).iter().nth(1) {
         None => Ok(headers.get(name)),
-        Some(_) => Err(Answer::bad(format!("send only one {name} header"))),
+        Some(_) => Err(HttpOutcome::bad(format!("send only one {name} header"))),
     }
 }
 
-pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, Answer> {
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, HttpOutcome> {
     match single(headers, "idempotency-key")? {
-        Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => Err(Answer::bad(format!(
+        Some(key) if !(1..=KEY_BYTES_MAX).contains(&key.len()) => Err(HttpOutcome::bad(format!(
             "an Idempotency-Key must be 1 to {KEY_BYTES_MAX} bytes: use a UUID"
         ))),
         key => Ok(key.map(HeaderValue::as_bytes)),
@@ -119,11 +121,11 @@ pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, Answ
 }
 
 /// The User Name and Password of CONNECT. A token is a password without a name.
-pub(super) fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, Answer> {
+pub(super) fn credentials(headers: &HeaderMap) -> Result<Option<Credentials>, HttpOutcome> {
     let token = proof(headers, "bearer")
         .map(|token| Credentials { username: "".into(), password: Zeroizing::new(token.into()) });
     match token.or_else(|| basic_credentials(headers)) {
-        None if headers.contains_key(AUTHORIZATION) => Err(Answer::new(
+        None if headers.contains_key(AUTHORIZATION) => Err(HttpOutcome::new(
             StatusCode::UNAUTHORIZED,
             "Authorization must be Basic with USER:PASSWORD in UTF-8 and base64, or Bearer with a token",
         )),

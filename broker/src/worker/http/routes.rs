@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use broker_config::ListenerMqtt;
 use broker_core::codec::DecodeLimits;
-use broker_core::engine::{Caller, Profile, RateLimit, Terms};
+use broker_core::engine::{HttpCaller, Profile, PublishOptions, RateLimit};
 use broker_core::state::IdempotencyKey;
 use broker_core::types::{Millis, PacketId};
 use broker_policy::realm::name_of;
@@ -17,13 +17,13 @@ use hyper::body::{Body as _, Incoming};
 use ring::digest::{Context, SHA256};
 use tokio::time::{Instant, timeout_at};
 
-use super::answer::{self, Answer};
-use super::link::Link;
+use super::client::MemoryClient;
 use super::message::{Message, check_topic};
 use super::pipe::Wanted;
-use super::request::{self, Asked};
+use super::request::{self, Operation};
+use super::response::{self, HttpOutcome};
 use super::serve::Connection;
-use super::shared::{Account, HttpShared, Room};
+use super::shared::{Account, BodyReservation, HttpShared};
 
 const BATCH_BYTES_MAX: usize = 4 << 20;
 const BATCH_LINES_MAX: usize = 1_000;
@@ -54,12 +54,12 @@ struct Call<'a> {
 
 pub(super) async fn carry_out(
     from: &Connection,
-    link: &mut Link,
+    link: &mut MemoryClient,
     head: &Parts,
     body: Incoming,
-) -> Result<Response, Answer> {
+) -> Result<Response, HttpOutcome> {
     let (shared, listener) = (&from.worker.shared, from.peer.listener.0);
-    let (mqtt, Caller { user, limit: quotas }) = (&shared.engine.mqtt, link.caller()?);
+    let (mqtt, HttpCaller { user, limit: quotas }) = (&shared.engine.mqtt, link.caller()?);
     let address = from.peer.address.filter(|_| name_of(user.as_deref()).is_none());
     let account = Account { listener, user, address: address.map(|it| it.ip()) };
     let by_quota = quotas.as_ref().map_or(u32::MAX, |quotas| quotas.packet_bytes_max());
@@ -71,7 +71,7 @@ pub(super) async fn carry_out(
     };
     let asked = request::read(head);
     let bytes_max = match asked {
-        Ok(Asked::Batch(_)) => BATCH_BYTES_MAX,
+        Ok(Operation::Batch(_)) => BATCH_BYTES_MAX,
         _ => limits.packet_bytes_max,
     };
     // The body of a bad request is read too, so that the connection can serve the next one.
@@ -87,18 +87,18 @@ pub(super) async fn carry_out(
         now: shared.clock.now(),
     };
     match asked? {
-        Asked::Publish(mut message, reply) => {
+        Operation::Publish(mut message, reply) => {
             message.payload = body;
             match reply {
                 None => Ok(call.publish(link, message).await.into_response()),
                 Some(within) => call.ask_device(link, message, within).await,
             }
         }
-        Asked::Batch(defaults) => call.publish_batch(link, &defaults, body).await,
-        Asked::Retained(topic) => {
+        Operation::Batch(defaults) => call.publish_batch(link, &defaults, body).await,
+        Operation::Retained(topic) => {
             call.subscribe(link, &topic, Wanted::Retained).await?;
             let text = "this topic has no retained message that the user may receive";
-            link.retained().await?.ok_or_else(|| Answer::new(StatusCode::NOT_FOUND, text))
+            link.retained().await?.ok_or_else(|| HttpOutcome::new(StatusCode::NOT_FOUND, text))
         }
     }
 }
@@ -108,14 +108,14 @@ async fn read_body<'a>(
     account: &'a Account,
     mut body: Incoming,
     bytes_max: usize,
-) -> Result<(Bytes, Option<Room<'a>>), Answer> {
+) -> Result<(Bytes, Option<BodyReservation<'a>>), HttpOutcome> {
     let (mut bytes, mut room, due) = (Vec::new(), None, Instant::now() + from.patience());
     let declared = body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
     from.has_unread_body.set(true);
     loop {
         let length = declared.unwrap_or(bytes.len());
         if length > bytes_max {
-            return Err(Answer::too_large("the body", bytes_max));
+            return Err(HttpOutcome::too_large("the body", bytes_max));
         }
         if room.is_none() && length > SMALL_BODY_BYTES {
             room = Some(from.worker.shared.http.room(account, declared.unwrap_or(bytes_max))?);
@@ -123,11 +123,13 @@ async fn read_body<'a>(
         let earned = Duration::from_millis((bytes.len() / BODY_BYTES_PER_MILLI) as u64);
         match timeout_at((due + earned).min(Instant::now() + from.patience()), body.frame()).await {
             Ok(Some(Ok(frame))) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
-            Ok(Some(Err(_))) => return Err(Answer::bad("the body is truncated or badly chunked")),
+            Ok(Some(Err(_))) => {
+                return Err(HttpOutcome::bad("the body is truncated or badly chunked"));
+            }
             Ok(None) => break,
             Err(_) => {
                 let text = "timed out reading the body: send it all at once";
-                return Err(Answer::new(StatusCode::REQUEST_TIMEOUT, text));
+                return Err(HttpOutcome::new(StatusCode::REQUEST_TIMEOUT, text));
             }
         }
     }
@@ -136,7 +138,7 @@ async fn read_body<'a>(
 }
 
 impl Call<'_> {
-    async fn publish(&self, link: &Link, message: Message) -> Answer {
+    async fn publish(&self, link: &MemoryClient, message: Message) -> HttpOutcome {
         let prepared = self.prepare(message, 1, PacketId::MIN);
         let mut answers = match prepared {
             Ok(packet) => link.publish(vec![packet]).await,
@@ -148,20 +150,20 @@ impl Call<'_> {
 
     async fn publish_batch(
         &self,
-        link: &Link,
+        link: &MemoryClient,
         defaults: &Message,
         body: Bytes,
-    ) -> Result<Response, Answer> {
+    ) -> Result<Response, HttpOutcome> {
         let text = body.strip_prefix("\u{FEFF}".as_bytes()).unwrap_or(&body).trim_ascii_end();
         let lines = || (1..).zip(text.split(|byte| *byte == b'\n'));
         if text.is_empty() {
             let text =
                 r#"send lines such as {"topic": "a/b", "payload": "on"}, or use /topics/TOPIC"#;
-            return Err(Answer::bad(text));
+            return Err(HttpOutcome::bad(text));
         }
         if lines().nth(BATCH_LINES_MAX).is_some() {
             let text = format!("a batch may have at most {BATCH_LINES_MAX} lines: split it");
-            return Err(Answer::new(StatusCode::PAYLOAD_TOO_LARGE, text));
+            return Err(HttpOutcome::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         let (mut numbers, mut refusals, mut packets) = (Vec::new(), Vec::new(), Vec::new());
         let (mut id, mut parsed) = (PacketId::MIN, 0);
@@ -186,16 +188,16 @@ impl Call<'_> {
         let answers: Vec<_> =
             refusals.into_iter().filter_map(|it| it.or_else(|| sent.next())).collect();
         self.shared.count_messages(&answers);
-        Ok(answer::of_batch(&numbers, &answers))
+        Ok(response::of_batch(&numbers, &answers))
     }
 
     /// Publishes a message with a Response Topic, and waits for the reply there.
     async fn ask_device(
         &self,
-        link: &mut Link,
+        link: &mut MemoryClient,
         mut message: Message,
         within: Duration,
-    ) -> Result<Response, Answer> {
+    ) -> Result<Response, HttpOutcome> {
         check_topic(&message.topic, self.limits.topic_levels_max)?;
         // A retry waits on the same topic as the first request.
         let [high, low] = self.key_id(1).map_or_else(random, Ok)?;
@@ -203,7 +205,7 @@ impl Call<'_> {
         let own_topic = || format!("replies/{}/{id}", message.topic);
         let topic = message.response_topic.get_or_insert_with(own_topic).clone();
         if topic == message.topic {
-            return Err(Answer::bad(
+            return Err(HttpOutcome::bad(
                 "the message would be its own reply: use another responseTopic",
             ));
         }
@@ -222,13 +224,18 @@ impl Call<'_> {
             Err(end) => format!("the wait for its reply was aborted: {}", end.message),
         };
         let message = format!("the message is published, but {why}").into();
-        Err(Answer { status: StatusCode::GATEWAY_TIMEOUT, message, ..published })
+        Err(HttpOutcome { status: StatusCode::GATEWAY_TIMEOUT, message, ..published })
     }
 
-    async fn subscribe(&self, link: &mut Link, topic: &str, wanted: Wanted) -> Result<(), Answer> {
+    async fn subscribe(
+        &self,
+        link: &mut MemoryClient,
+        topic: &str,
+        wanted: Wanted,
+    ) -> Result<(), HttpOutcome> {
         check_topic(topic, self.limits.topic_levels_max)?;
         if ["$share/", "$stream/"].iter().any(|prefix| topic.starts_with(prefix)) {
-            return Err(Answer::bad("groups and streams require MQTT: specify a plain topic"));
+            return Err(HttpOutcome::bad("groups and streams require MQTT: specify a plain topic"));
         }
         link.subscribe(topic, wanted).await
     }
@@ -239,21 +246,21 @@ impl Call<'_> {
         message: Message,
         line: usize,
         id: PacketId,
-    ) -> Result<(Vec<u8>, Terms), Answer> {
+    ) -> Result<(Vec<u8>, PublishOptions), HttpOutcome> {
         let payload_max = self.listener.payload_bytes_max as usize;
         if payload_max != 0 && message.payload.len() > payload_max {
-            return Err(Answer::too_large("the payload", payload_max));
+            return Err(HttpOutcome::too_large("the payload", payload_max));
         }
         let packet = message.packet(id, &self.limits)?;
         if let Some(quotas) = &self.quotas {
             self.shared.charge(self.now, self.account, quotas, packet.len()).map_err(|answer| {
                 match self.key {
-                    Some(_) if line > 1 => Answer { message: QUOTA_IN_BATCH.into(), ..answer },
+                    Some(_) if line > 1 => HttpOutcome { message: QUOTA_IN_BATCH.into(), ..answer },
                     _ => answer,
                 }
             })?;
         }
-        let mut terms = Terms { qos: message.qos, key: None };
+        let mut terms = PublishOptions { qos: message.qos, key: None };
         if let Some(id) = self.key_id(line) {
             // The Packet Identifier depends on the other lines, so it must not count.
             let plain = message.packet(PacketId::MIN, &self.limits)?;
@@ -286,8 +293,9 @@ pub(super) fn hash(parts: &[&[u8]]) -> [u64; 2] {
     [bytes.get_u64(), bytes.get_u64()]
 }
 
-fn random() -> Result<[u64; 2], Answer> {
-    let draw =
-        || crate::worker::seed().map_err(|_| Answer::unavailable("no random bytes: try again"));
+fn random() -> Result<[u64; 2], HttpOutcome> {
+    let draw = || {
+        crate::worker::seed().map_err(|_| HttpOutcome::unavailable("no random bytes: try again"))
+    };
     Ok([draw()?, draw()?])
 }

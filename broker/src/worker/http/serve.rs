@@ -22,14 +22,14 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::answer::{Answer, INERT};
-use super::link::Link;
+use super::client::MemoryClient;
+use super::response::{HttpOutcome, INERT};
 use super::{request, routes};
 use crate::worker::linger::LINGER;
 use crate::worker::state::Worker;
 use crate::worker::transport::{TlsStream, Transport};
 use broker_cluster::threads::{ConnectionPermit, ConnectionSlot, ListenerId};
-use broker_tls::OutsideCertificate;
+use broker_tls::ExternalCertificate;
 
 /// The request line with all headers.
 const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -45,7 +45,7 @@ pub(in crate::worker) struct Peer {
     pub(in crate::worker) listener: ListenerId,
     pub(in crate::worker) address: Option<SocketAddr>,
     pub(in crate::worker) origin: ConnectionOrigin,
-    pub(in crate::worker) certificate: Option<Box<OutsideCertificate>>,
+    pub(in crate::worker) certificate: Option<Box<ExternalCertificate>>,
     pub(in crate::worker) place: ConnectionPermit,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Connection {
     pub(super) closing: Arc<Notify>,
     pub(super) has_unread_body: Cell<bool>,
     /// The last request's login, with the hash of its `Authorization`.
-    login: Cell<Option<(Option<[u64; 2]>, Link)>>,
+    login: Cell<Option<(Option<[u64; 2]>, MemoryClient)>>,
     /// The client's deadline. `None` during a request, whose steps have their own timeouts.
     due: Cell<Option<Instant>>,
 }
@@ -167,7 +167,7 @@ impl Connection {
 
     /// Reuses the previous login if the credentials match, or logs in again. A proxy sends many
     /// users' requests over one connection.
-    async fn log_in(&self, head: &Parts) -> Result<(Option<[u64; 2]>, Link), Answer> {
+    async fn log_in(&self, head: &Parts) -> Result<(Option<[u64; 2]>, MemoryClient), HttpOutcome> {
         request::screen(head)?;
         let proof = request::single(&head.headers, "authorization")?;
         let proof = proof.map(|proof| routes::hash(&[proof.as_bytes()]));
@@ -175,7 +175,7 @@ impl Connection {
             Some(login) => Ok(login),
             None => {
                 let credentials = request::credentials(&head.headers)?;
-                Ok((proof, Link::log_in(self, credentials.as_ref()).await?))
+                Ok((proof, MemoryClient::log_in(self, credentials.as_ref()).await?))
             }
         }
     }

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use broker_core::engine::RateLimit;
 use broker_core::types::Millis;
 
-use super::answer::Answer;
+use super::response::HttpOutcome;
 use broker_process::sync::lock;
 use broker_services::http::PublishCounters;
 
@@ -48,7 +48,7 @@ struct Bodies {
 }
 
 /// A memory reservation for a body, released on drop.
-pub(super) struct Room<'a> {
+pub(super) struct BodyReservation<'a> {
     shared: &'a HttpShared,
     account: &'a Account,
     bytes: usize,
@@ -62,7 +62,7 @@ impl HttpShared {
         account: &Account,
         quotas: &RateLimit,
         bytes: usize,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), HttpOutcome> {
         let mut meters = lock(&self.meters);
         if meters.by_account.len() >= METERS_MIN.max(2 * meters.left_by_sweep) {
             meters.by_account.retain(|_, meter| !meter.is_at_rest(now));
@@ -72,7 +72,7 @@ impl HttpShared {
         meter.try_charge(now, quotas, bytes).map_err(|free_at| {
             let text = "the user's quota of messages or bytes per second is exceeded: slow down";
             let retry_after = Some(free_at.since(now).div_ceil(1_000));
-            Answer { retry_after, ..Answer::new(StatusCode::TOO_MANY_REQUESTS, text) }
+            HttpOutcome { retry_after, ..HttpOutcome::new(StatusCode::TOO_MANY_REQUESTS, text) }
         })
     }
 
@@ -81,21 +81,23 @@ impl HttpShared {
         &'a self,
         account: &'a Account,
         bytes: usize,
-    ) -> Result<Room<'a>, Answer> {
+    ) -> Result<BodyReservation<'a>, HttpOutcome> {
         let mut bodies = lock(&self.bodies);
         if bodies.by_account.get(account).unwrap_or(&0) + bodies.bytes >= BODY_BYTES_MAX {
-            return Err(Answer::unavailable("too many large requests are in progress: try again"));
+            return Err(HttpOutcome::unavailable(
+                "too many large requests are in progress: try again",
+            ));
         }
         bodies.bytes += bytes;
         *bodies.by_account.entry(account.clone()).or_default() += bytes;
-        Ok(Room { shared: self, account, bytes })
+        Ok(BodyReservation { shared: self, account, bytes })
     }
 
     pub(super) fn count_request(&self, status: StatusCode) {
         *lock(&self.counters.requests).entry(status).or_default() += 1;
     }
 
-    pub(super) fn count_messages(&self, answers: &[Answer]) {
+    pub(super) fn count_messages(&self, answers: &[HttpOutcome]) {
         let mut counts = lock(&self.counters.messages);
         for answer in answers {
             let result = match answer.status.is_success() {
@@ -108,7 +110,7 @@ impl HttpShared {
     }
 }
 
-impl Drop for Room<'_> {
+impl Drop for BodyReservation<'_> {
     fn drop(&mut self) {
         let mut bodies = lock(&self.shared.bodies);
         bodies.bytes -= self.bytes;

@@ -3,22 +3,22 @@
 //! Layer: below the worker's sockets. IO, independent of MQTT. Nothing here blocks: the socket
 //! supplies input, and writes may be partial.
 
+mod raw_socket;
 mod stream;
 mod tls;
 mod tls_handshake;
 mod websocket;
-mod wire;
 
 use std::io;
 
 use broker_cluster::threads::ClientSocket;
 use rustls::pki_types::CertificateDer;
 
+pub(super) use raw_socket::RawSocket;
 pub(super) use stream::Stream;
 pub(super) use tls::Tls;
 pub(super) use tls_handshake::TlsStream;
 pub(super) use websocket::WebSocket;
-pub(super) use wire::Wire;
 
 /// A writable socket.
 trait Sink {
@@ -36,14 +36,14 @@ pub(super) enum Side {
 
 /// The layers between a client's socket and the engine.
 pub(super) struct Transport {
-    pub(super) wire: Wire,
+    pub(super) wire: RawSocket,
     tls: Option<Box<Tls>>,
     websocket: Option<Box<WebSocket>>,
 }
 
 impl Transport {
     pub(super) fn new(
-        wire: Wire,
+        wire: RawSocket,
         tls: Option<Box<Tls>>,
         websocket: Option<Box<WebSocket>>,
     ) -> Self {
@@ -54,17 +54,17 @@ impl Transport {
     pub(super) fn client_chain(&self) -> &[CertificateDer<'static>] {
         match (&self.tls, &self.wire) {
             (Some(tls), _) => tls.state().peer_certificates().unwrap_or_default(),
-            (None, Wire::Memory(client)) => client.client_chain(),
-            (None, Wire::Kernel(_)) => &[],
+            (None, RawSocket::Memory(client)) => client.client_chain(),
+            (None, RawSocket::Kernel(_)) => &[],
         }
     }
 
     /// Re-registers the socket with the runtime, for an HTTP client.
     pub(super) fn into_stream(self) -> io::Result<(Stream, Option<Box<Tls>>)> {
         let socket = match self.wire {
-            Wire::Kernel(it) if it.local_addr()?.is_unix() => ClientSocket::Unix(it.into()),
-            Wire::Kernel(it) => ClientSocket::Tcp(it.into()),
-            Wire::Memory(client) => ClientSocket::Memory(client),
+            RawSocket::Kernel(it) if it.local_addr()?.is_unix() => ClientSocket::Unix(it.into()),
+            RawSocket::Kernel(it) => ClientSocket::Tcp(it.into()),
+            RawSocket::Memory(client) => ClientSocket::Memory(client),
         };
         Ok((socket.try_into()?, self.tls))
     }

@@ -1,13 +1,13 @@
 //! `$CONTROL` tests with Mosquitto's tools, compared with Mosquitto itself.
 
-mod alone;
 mod cluster;
 mod mosquitto;
+mod standalone;
 
 use std::net::SocketAddr;
 
 use broker_control::{DYNAMIC_SECURITY_TOPIC, first_records, hash_password, response_topic};
-use broker_policy::document::{DocumentForm, export};
+use broker_policy::dynsec_json::{DocumentForm, export};
 use serde_json::Value;
 
 use crate::support::client::{CONNACK, Client, DISCONNECT, connect};

@@ -8,7 +8,7 @@ use broker_admin_api::{Decoded, path};
 use broker_sql::{Meter, Value, sparkplug};
 use serde_json::json;
 
-use super::single::Single;
+use super::fixture::Single;
 use super::{republish, rule};
 use crate::support::client::PUBLISH;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_config::{Config, EnrolmentLimits};
 use broker_services::enrolment::{
-    Applicant, Grant, Now, Operation, Refusal, Registrar, Shown, Tokens,
+    Applicant, Grant, Now, Operation, PresentedCert, Refusal, Registrar, Tokens,
 };
 
 const TOKENS: &str =
@@ -21,7 +21,7 @@ fn registrar(limits: EnrolmentLimits) -> Registrar {
 
 fn show(registrar: &mut Registrar, address: &str, token: &str, now: u32) -> Result<Grant, Refusal> {
     let (address, token) = (address.parse().unwrap(), Some(token.as_bytes()));
-    let applicant = Applicant { address, token, certificate: Shown::Nothing };
+    let applicant = Applicant { address, token, certificate: PresentedCert::Nothing };
     registrar.authenticate(Operation::Enrol, applicant, &Tokens::parse(TOKENS).unwrap(), at(now))
 }
 

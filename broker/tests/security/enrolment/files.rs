@@ -1,8 +1,8 @@
 //! Enrolment files that are late, changed, corrupt or in different formats.
 
 use super::{Folder, Site, TOKEN, WITH_TOKEN, showing};
-use crate::support::alone::Alone;
 use crate::support::eventually;
+use crate::support::standalone::Standalone;
 
 fn until_error(site: &Site, text: &str) {
     eventually(text, || {
@@ -93,7 +93,7 @@ fn a_broker_that_stands_alone_enrols_and_needs_good_files_to_start() {
     );
     let broker = |ca: &str| {
         let path = |name: &str| folder.path(name);
-        let mut broker = Alone::new(&format!(
+        let mut broker = Standalone::new(&format!(
             "[tls]\nserver_certificate = {:?}\nserver_key = {:?}\n[enrolment]\n\
              listen = '127.0.0.1:0'\nca_certificate = {:?}\nca_key = {:?}\ntoken_file = {:?}",
             path("server.crt"),

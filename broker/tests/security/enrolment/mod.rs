@@ -10,7 +10,7 @@ mod time;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use broker_config::{CertificateSource, Enrolment, EnrolmentLimits, RawConfig, RawSource};
+use broker_config::{CertificateSource, Enrolment, EnrolmentLimits, RawConfig, RawProvider};
 use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
 use test_kit::Openssl;
 
@@ -78,11 +78,11 @@ impl Folder {
             limits: EnrolmentLimits { per_name_per_hour: 100_000, ..EnrolmentLimits::default() },
         });
         let ca = CertificateSource { ca_file: self.path("enrolment.crt"), ..Default::default() };
-        raw.authentication = vec![RawSource {
+        raw.authentication = vec![RawProvider {
             name: "enrolment".into(),
             groups: vec!["pumps".into()],
             certificates: Some(ca),
-            ..RawSource::default()
+            ..RawProvider::default()
         }];
     }
 

@@ -7,7 +7,7 @@ use std::io::BufRead as _;
 use std::sync::Arc;
 
 use broker_admin_api::RevocationCheck;
-use broker_config::{CertificateSource, RawSource, RevocationChecks};
+use broker_config::{CertificateSource, RawProvider, RevocationChecks};
 use rustls::ClientConfig;
 use test_kit::Openssl;
 
@@ -22,10 +22,10 @@ fn with_source(ca: &Openssl, revocation: &RevocationChecks) -> Broker {
         revocation: revocation.clone(),
         ..CertificateSource::default()
     };
-    let source = RawSource {
+    let source = RawProvider {
         name: "works".into(),
         certificates: Some(certificates),
-        ..RawSource::default()
+        ..RawProvider::default()
     };
     let broker = Broker::cluster_with(1, |raw| raw.authentication = vec![source.clone()]).remove(0);
     broker.until_feature_level(4);

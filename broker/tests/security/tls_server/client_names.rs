@@ -2,7 +2,7 @@
 
 use broker_config::CertificateField::{CommonName, Dns, Email, LastCommonName, Uri};
 use broker_config::{CertificateIdentity, CertificateUsername};
-use broker_tls::{Glance, username};
+use broker_tls::{SearchFields, username};
 use rustls::pki_types::CertificateDer;
 
 /// A certificate whose subject is in the string type of `mask`.
@@ -49,7 +49,7 @@ fn the_first_name_of_the_field_that_matches_the_pattern_is_the_user_name() {
 fn a_search_finds_a_name_in_every_string_type() {
     for mask in ["0x4", "0x800", "0x2000"].into_iter().filter(|_| test_kit::has(&["openssl"])) {
         let certificate = certificate("/CN=pümpe_1", mask, "DNS:a");
-        let glance = Glance::of(&certificate).unwrap();
+        let glance = SearchFields::of(&certificate).unwrap();
         assert!(glance.has("pümpe") && glance.has("e_1") && !glance.has("pumpe"), "{mask}");
     }
 }

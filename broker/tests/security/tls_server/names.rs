@@ -9,10 +9,10 @@ use rustls::version::{TLS12, TLS13};
 use test_kit::certificates::{ALWAYS, Ca, Leaf, der, params};
 
 use super::rig::{Files, Trusted as _, listener, reload, shake};
-use crate::support::alone::Alone;
 use crate::support::broker::Broker;
 use crate::support::client::Client;
 use crate::support::eventually;
+use crate::support::standalone::Standalone;
 
 const OLD: &str = "[[tls.named_certificates]]\ncertificate = '@/old.crt'\nkey = '@/old.key'\n";
 
@@ -142,7 +142,7 @@ fn a_named_certificate_that_loses_a_server_name_is_refused_unless_an_operator_ma
 fn a_running_broker_warns_of_the_names_that_its_main_certificate_has_lost() {
     let files = Files::new();
     files.put("tls", &files.servers.issue(&params(&["localhost", "a.example", "::1"], ALWAYS)));
-    let mut broker = Alone::new(&format!(
+    let mut broker = Standalone::new(&format!(
         "[tls]\nserver_certificate = {:?}\nserver_key = {:?}",
         files.path("tls.crt"),
         files.path("tls.key")

@@ -8,32 +8,32 @@ use broker_certificates::pem::plain;
 use broker_policy::Digest;
 use zeroize::Zeroizing;
 
-use super::held::merge;
+use super::store::merge;
 use super::{BYTES_MAX, read_lists};
-use crate::checks::{Checker, after_failure, after_success, fetch, shown};
+use crate::ca_reload::TrustDefects;
 use crate::clock::TlsClock;
-use crate::intake::Intake;
+use crate::revocation_checks::{RevocationChecker, after_failure, after_success, fetch, shown};
 use broker_process::atomic_file::write_file_atomically;
-use broker_process::telemetry::Chain;
+use broker_process::telemetry::ErrorChain;
 
 /// Download timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const REFRESH_SECONDS: u32 = 3_600;
 
 /// The cache file for a URL's last valid CRLs.
-fn kept_at(data_dir: &Path, checker: &Checker, url: &str) -> PathBuf {
+fn kept_at(data_dir: &Path, checker: &RevocationChecker, url: &str) -> PathBuf {
     let name = Digest::of(format!("{} {url}", checker.scope).as_bytes());
     data_dir.join("revocation-lists").join(format!("{name}.der"))
 }
 
 /// Loads the CRLs cached before a restart, verifying their signatures again.
-pub(crate) fn restore(checker: &Checker, data_dir: &Path) {
+pub(crate) fn restore(checker: &RevocationChecker, data_dir: &Path) {
     for (at, url) in checker.settings.crl_urls.iter().enumerate() {
         let path = kept_at(data_dir, checker, url);
         if !path.exists() {
             continue;
         }
-        match read_lists(Some(&path), &mut Intake::default()) {
+        match read_lists(Some(&path), &mut TrustDefects::default()) {
             Ok(lists) => {
                 let authorities = checker.authorities();
                 for list in &lists {
@@ -42,7 +42,7 @@ pub(crate) fn restore(checker: &Checker, data_dir: &Path) {
                 checker.change_lists(|held| held.set_url(at, Ok(lists.clone())));
             }
             Err(error) => {
-                let (url, error) = (shown(url), Chain(&error).to_string());
+                let (url, error) = (shown(url), ErrorChain(&error).to_string());
                 tracing::warn!(url, error, "ignoring a cached CRL; fetching it again");
             }
         }
@@ -51,7 +51,7 @@ pub(crate) fn restore(checker: &Checker, data_dir: &Path) {
 
 /// Refreshes the URL at this index until cancelled.
 pub(crate) async fn follow(
-    checker: Arc<Checker>,
+    checker: Arc<RevocationChecker>,
     at: usize,
     data_dir: PathBuf,
     clock: Arc<dyn TlsClock>,
@@ -88,7 +88,7 @@ pub(crate) async fn follow(
 
 /// Verifies, caches and applies a download. It is applied even if the disk write fails.
 fn take(
-    checker: &Checker,
+    checker: &RevocationChecker,
     at: usize,
     download: Vec<u8>,
     path: &Path,

@@ -1,8 +1,8 @@
 //! Certificate revocation lists (CRLs) of client CAs, loaded from a file and from URLs.
 
 mod fetch;
-mod held;
-mod list;
+mod parse;
+mod store;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -12,13 +12,13 @@ use broker_certificates::pem::plain;
 use zeroize::Zeroizing;
 
 pub(super) use self::fetch::{follow, restore};
-pub(super) use self::held::Held;
+pub(super) use self::parse::Crl;
+pub(super) use self::store::CrlStore;
 #[cfg(test)]
-pub(super) use self::held::merge;
-pub(super) use self::list::List;
+pub(super) use self::store::merge;
+use super::ca_reload::TrustDefects;
 use super::error::TlsError;
 use super::files::warn_of_damage;
-use super::intake::Intake;
 
 /// Maximum file or download size: about 500,000 entries in PEM.
 const BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -26,8 +26,8 @@ const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Reads the CRL file, if configured. It must contain at least one CRL.
 pub(super) fn read_lists(
     path: Option<&Path>,
-    intake: &mut Intake,
-) -> Result<Vec<Arc<List>>, TlsError> {
+    intake: &mut TrustDefects,
+) -> Result<Vec<Arc<Crl>>, TlsError> {
     let Some(path) = path else { return Ok(Vec::new()) };
     let failed = |source| TlsError::Read { path: path.to_owned(), source };
     let mut bytes = Vec::new();
@@ -39,6 +39,6 @@ pub(super) fn read_lists(
     let text = plain(Zeroizing::new(bytes));
     warn_of_damage(path, &text);
     intake.note_text(path, &text);
-    let (what, lists) = ("revocation list", List::all_of(&text));
+    let (what, lists) = ("revocation list", Crl::all_of(&text));
     lists.map_err(|reason| TlsError::Pem { path: path.to_owned(), what, reason })
 }

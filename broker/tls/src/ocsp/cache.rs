@@ -5,21 +5,21 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use super::message::{Answer, Responder, Status};
-use crate::checks::{after_failure, after_success};
+use super::message::{Responder, Status, VerifiedResponse};
+use crate::revocation_checks::{after_failure, after_success};
 
 /// Maximum interned responders. Beyond it, each entry has its own copy.
 const SHARED_MAX: usize = 1_024;
 
 /// A certificate and its responder.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Question {
+pub(crate) struct StatusQuery {
     pub responder: Arc<Responder>,
     pub serial: Arc<[u8]>,
 }
 
 struct Entry {
-    question: Question,
+    question: StatusQuery,
     /// The certificate's expiry.
     not_after: i64,
     /// The sequence number of its latest handshake.
@@ -57,7 +57,7 @@ pub(crate) struct Cache {
     entries_max: usize,
     refresh: u32,
     responders: HashSet<Arc<Responder>>,
-    numbers: HashMap<Question, u64>,
+    numbers: HashMap<StatusQuery, u64>,
     entries: HashMap<u64, Entry>,
     /// Ordered by due time and entry ID.
     due: BTreeSet<(i64, u64)>,
@@ -96,7 +96,7 @@ impl Cache {
         if self.responders.len() < SHARED_MAX {
             self.responders.insert(Arc::clone(&responder));
         }
-        let question = Question { responder, serial: serial.into() };
+        let question = StatusQuery { responder, serial: serial.into() };
         self.handshakes += 1;
         let seen = self.handshakes;
         if let Some(&number) = self.numbers.get(&question)
@@ -137,7 +137,7 @@ impl Cache {
     }
 
     /// Returns the next due request. Unchecked certificates come first.
-    pub(crate) fn next_question(&mut self, now: i64) -> Option<Question> {
+    pub(crate) fn next_question(&mut self, now: i64) -> Option<StatusQuery> {
         self.due.first().filter(|(due, _)| *due <= now)?;
         let (_, number) = self.due.pop_first()?;
         let entry = self.entries.get_mut(&number)?;
@@ -146,7 +146,12 @@ impl Cache {
     }
 
     /// Records a request's result. Only a newer `good` overrides `revoked`.
-    pub(crate) fn answer(&mut self, question: &Question, result: Result<Answer, String>, now: i64) {
+    pub(crate) fn answer(
+        &mut self,
+        question: &StatusQuery,
+        result: Result<VerifiedResponse, String>,
+        now: i64,
+    ) {
         *match result.as_ref().map(|answer| answer.status) {
             Ok(Status::Good) => &mut self.counts.good,
             Ok(Status::Revoked) => &mut self.counts.revoked,
@@ -161,7 +166,7 @@ impl Cache {
                 entry.failures = entry.failures.saturating_add(1);
                 after_failure(entry.failures).min(self.refresh)
             }
-            Ok(Answer { status, this_update, end }) => {
+            Ok(VerifiedResponse { status, this_update, end }) => {
                 let is_revoked = match status {
                     Status::Revoked => entry.is_revoked || this_update >= entry.as_of,
                     Status::Good => entry.is_revoked && this_update <= entry.as_of,
@@ -186,7 +191,7 @@ impl Cache {
     }
 
     /// The certificates that are known to be revoked.
-    pub(crate) fn revoked(&self) -> impl Iterator<Item = &Question> {
+    pub(crate) fn revoked(&self) -> impl Iterator<Item = &StatusQuery> {
         let revoked = self.oldest.range((true, 0, 0)..);
         revoked.filter_map(|(_, _, number)| Some(&self.entries.get(number)?.question))
     }

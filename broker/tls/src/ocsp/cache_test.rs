@@ -1,7 +1,7 @@
 //! Tests of OCSP scheduling and stapling, on an injected clock.
 
-use super::cache::{Cache, Question};
-use super::message::{Answer, Responder, Status};
+use super::cache::{Cache, StatusQuery};
+use super::message::{Responder, Status, VerifiedResponse};
 use super::staple::State;
 
 const NOW: i64 = 1_000_000;
@@ -11,15 +11,15 @@ fn show(cache: &mut Cache, serial: u8) -> bool {
     cache.note(responder, &[serial], NOW + 100_000)
 }
 
-const fn says(status: Status, this_update: i64) -> Answer {
-    Answer { status, this_update, end: this_update + 1_000 }
+const fn says(status: Status, this_update: i64) -> VerifiedResponse {
+    VerifiedResponse { status, this_update, end: this_update + 1_000 }
 }
 
-fn due(cache: &mut Cache, now: i64) -> Vec<Question> {
+fn due(cache: &mut Cache, now: i64) -> Vec<StatusQuery> {
     std::iter::from_fn(|| cache.next_question(now)).collect()
 }
 
-fn serials(questions: &[Question]) -> Vec<u8> {
+fn serials(questions: &[StatusQuery]) -> Vec<u8> {
     questions.iter().map(|question| question.serial[0]).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Encodes OCSP requests and verifies responses. Source: RFC 6960, RFC 5019. Pure.
 
-use broker_certificates::{Facts, date, is_signature, is_signed_by};
+use broker_certificates::{CertificateFields, date, is_signature, is_signed_by};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use rustls::pki_types::CertificateDer;
 use x509_cert::der::asn1::{AnyRef, Null, ObjectIdentifier, OctetString};
@@ -46,7 +46,7 @@ pub(crate) enum Status {
 
 /// A verified response. Times are Unix seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct VerifiedResponse {
     pub status: Status,
     pub this_update: i64,
     /// The last second of validity.
@@ -57,7 +57,7 @@ impl Responder {
     /// The responder for a verified certificate: its own if `from_certificate` allows that, else `url`.
     pub(crate) fn of(
         certificate: &[u8],
-        issuer: &Facts,
+        issuer: &CertificateFields,
         url: Option<&str>,
         from_certificate: bool,
     ) -> Option<Self> {
@@ -97,7 +97,7 @@ impl Responder {
         response: &[u8],
         serial: &[u8],
         now: i64,
-    ) -> Result<Answer, String> {
+    ) -> Result<VerifiedResponse, String> {
         let response = OcspResponse::from_der(response).map_err(unreadable)?;
         if response.response_status != OcspResponseStatus::Successful {
             let status = response.response_status;
@@ -137,7 +137,7 @@ impl Responder {
             CertStatus::Revoked(_) => Status::Revoked,
             CertStatus::Unknown(_) => Status::Unknown,
         };
-        Ok(Answer { status, this_update, end: end.min(signer_end) })
+        Ok(VerifiedResponse { status, this_update, end: end.min(signer_end) })
     }
 
     /// When the signer's authorisation by the issuer expires; `None` if it is not authorised.
@@ -157,7 +157,7 @@ impl Responder {
         }
         for certificate in basic.certs.iter().flatten().take(SIGNERS_MAX) {
             let certificate = CertificateDer::from(certificate.to_der()?);
-            if let Some(facts) = Facts::of(&certificate)
+            if let Some(facts) = CertificateFields::of(&certificate)
                 && facts.issuer == self.issuer
                 && facts.is_valid_at(now)
                 && is_for_ocsp(&certificate)

@@ -1,7 +1,7 @@
 //! OCSP checks of client certificates, and OCSP stapling. Handshakes never wait for a responder.
 
-mod ask;
 mod cache;
+mod client;
 mod message;
 mod staple;
 
@@ -10,15 +10,15 @@ mod cache_test;
 
 use std::time::Duration;
 
-pub(super) use self::ask::Asker;
 pub use self::cache::OcspCounts;
-use self::message::Answer;
+pub(super) use self::client::OcspClient;
 pub(super) use self::message::Responder;
 #[cfg(test)]
 pub(super) use self::message::Status;
+use self::message::VerifiedResponse;
 pub(super) use self::staple::Stapler;
-use super::checks::{fetch, shown};
 use super::clock::TlsClock;
+use super::revocation_checks::{fetch, shown};
 
 /// Maximum response size. A response with its signer's certificate is about 2 KiB.
 const BYTES_MAX: usize = 32 * 1024;
@@ -30,7 +30,7 @@ async fn ask(
     responder: &Responder,
     serial: &[u8],
     clock: &dyn TlsClock,
-) -> Result<(Answer, Vec<u8>), String> {
+) -> Result<(VerifiedResponse, Vec<u8>), String> {
     let located = |failure: String| format!("{}: {failure}", shown(&responder.url));
     let request = responder.request(serial)?;
     let response =

@@ -6,14 +6,14 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use broker_admin_api::RevocationCheck;
 use broker_certificates::name::name_of;
-use broker_certificates::{Facts, is_signed_by};
+use broker_certificates::{CertificateFields, is_signed_by};
 use broker_config::OcspStapling;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 
-use super::message::{Answer, Responder, Status};
-use crate::checks::{after_failure, after_success};
+use super::message::{Responder, Status, VerifiedResponse};
 use crate::clock::TlsClock;
+use crate::revocation_checks::{after_failure, after_success};
 use broker_process::sync::lock;
 
 /// Maximum refresh interval.
@@ -24,7 +24,7 @@ const IDLE: Duration = Duration::from_millis(500);
 /// One certificate's cached response and refresh time. Pure.
 #[derive(Debug)]
 pub(super) struct State<T> {
-    held: Option<(Answer, T)>,
+    held: Option<(VerifiedResponse, T)>,
     pub(super) due: i64,
     failures: u32,
     failure: Option<String>,
@@ -42,7 +42,7 @@ impl<T> State<T> {
     }
 
     /// Records a request's result.
-    pub(super) fn answer(&mut self, result: Result<(Answer, T), String>, now: i64) {
+    pub(super) fn answer(&mut self, result: Result<(VerifiedResponse, T), String>, now: i64) {
         let since = self.held.as_ref().map_or(i64::MIN, |(held, _)| held.this_update);
         self.failure = match result {
             Err(failure) => Some(failure),
@@ -131,8 +131,8 @@ impl Stapler {
         leaf: &CertificateDer<'_>,
         others: impl Iterator<Item = &'a CertificateDer<'static>>,
     ) -> Result<(Responder, Vec<u8>), &'static str> {
-        let facts = Facts::of(leaf).ok_or("cannot parse the certificate")?;
-        let mut others = others.filter_map(Facts::of);
+        let facts = CertificateFields::of(leaf).ok_or("cannot parse the certificate")?;
+        let mut others = others.filter_map(CertificateFields::of);
         let issuer = others.find(|one| one.subject == facts.issuer && is_signed_by(leaf, &one.key));
         let OcspStapling { url, url_from_certificate } = &self.settings;
         let named = issuer.as_ref().unwrap_or(&facts);

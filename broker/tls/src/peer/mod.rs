@@ -5,7 +5,7 @@ mod verifier;
 use std::fmt;
 use std::sync::Arc;
 
-use broker_certificates::{Fault, PairFault, Trust, certified_key, provider};
+use broker_certificates::{ChainError, KeyPairError, Trust, certified_key, provider};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
@@ -42,10 +42,10 @@ impl fmt::Debug for PeerTls {
 pub enum PeerTlsError {
     /// The certificate and key do not match, or the crypto provider does not support them.
     #[error("the peer certificate and its key can't be used together: {0}")]
-    Pair(#[from] PairFault),
+    Pair(#[from] KeyPairError),
     /// No verifier can be built from the trust anchors.
     #[error("a peer trust anchor {0}")]
-    Anchors(#[from] Fault),
+    Anchors(#[from] ChainError),
 }
 
 impl PeerTls {

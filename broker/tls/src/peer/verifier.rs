@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_certificates::hosts::dns_names;
 use broker_certificates::name::common_name;
-use broker_certificates::{Fault, Purpose, Trust, unix_seconds, verify_signatures};
+use broker_certificates::{ChainError, Purpose, Trust, unix_seconds, verify_signatures};
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -48,9 +48,9 @@ impl fmt::Display for RefusedCertificate {
 impl std::error::Error for RefusedCertificate {}
 
 /// A foreign CA yields a bad signature if it has the same name, otherwise an unknown issuer.
-fn name_refusal(certificate: &CertificateDer<'_>, fault: &Fault) -> rustls::Error {
+fn name_refusal(certificate: &CertificateDer<'_>, fault: &ChainError) -> rustls::Error {
     let reason = match fault {
-        Fault::BadSignature | Fault::UnknownIssuer => {
+        ChainError::BadSignature | ChainError::UnknownIssuer => {
             "it is not signed by this cluster's peer CA: issue the broker's certificate from that CA"
                 .to_owned()
         }

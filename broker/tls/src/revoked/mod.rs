@@ -1,10 +1,10 @@
 //! The registry of revoked client certificates, from cluster records, CRLs and OCSP.
 //!
 //! A worker checks each new connection, and rechecks all connections whenever the
-//! [version](Listed::version) increases. Both checks run on the worker's thread, so they cannot
+//! [version](RevokedSnapshot::version) increases. Both checks run on the worker's thread, so they cannot
 //! race.
 
-mod listed;
+mod snapshot;
 
 use std::sync::{Arc, Mutex};
 
@@ -15,14 +15,14 @@ use broker_revocation::{Shard, mark_of};
 use tokio::sync::watch;
 
 pub use broker_revocation::{CertificateId, IssuerId};
-pub use listed::{Listed, RevokedSet};
+pub use snapshot::{RevokedSet, RevokedSnapshot};
 
 use broker_process::sync::lock;
 
 /// The registry, available from [`TlsStore::revoked`](super::TlsStore::revoked).
 #[derive(Debug, Default)]
 pub struct Revoked {
-    listed: ArcSwap<Listed>,
+    listed: ArcSwap<RevokedSnapshot>,
     /// The serial and records of the last policy. The lock serialises all writers.
     followed: Mutex<(u64, Catalogue)>,
     changed: watch::Sender<()>,
@@ -33,7 +33,7 @@ impl Revoked {
     /// affected connections with 0x98.
     pub fn replace(&self, source: &str, set: RevokedSet) {
         let _writer = lock(&self.followed);
-        let mut next = Listed::clone(&self.listed.load());
+        let mut next = RevokedSnapshot::clone(&self.listed.load());
         if next.set_source(source, set) {
             self.store(next);
         }
@@ -41,7 +41,7 @@ impl Revoked {
 
     /// The current snapshot. Do not hold it across an await.
     #[must_use]
-    pub fn listed(&self) -> Guard<Arc<Listed>> {
+    pub fn listed(&self) -> Guard<Arc<RevokedSnapshot>> {
         self.listed.load()
     }
 
@@ -57,7 +57,7 @@ impl Revoked {
         if keys.is_empty() {
             return;
         }
-        let mut next = Listed::clone(&self.listed.load());
+        let mut next = RevokedSnapshot::clone(&self.listed.load());
         for name in keys.iter().map(broker_policy::RecordKey::name) {
             let Some(number) = Shard::number_of(name) else { continue };
             let shard = policy.get::<Shard>(name);
@@ -72,7 +72,7 @@ impl Revoked {
         self.changed.subscribe()
     }
 
-    fn store(&self, mut next: Listed) {
+    fn store(&self, mut next: RevokedSnapshot) {
         next.version += 1;
         self.listed.store(Arc::new(next));
         self.changed.send_replace(());

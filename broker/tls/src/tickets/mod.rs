@@ -20,8 +20,8 @@ use zeroize::Zeroizing;
 pub(super) use self::seal::KeyShare;
 use self::seal::{LIFETIME, SHARED, open, seal};
 use self::session::Session;
+use super::context::TlsContext;
 use super::error::TlsError;
-use super::surroundings::Surroundings;
 
 /// The first byte of a ticket that only this process can decrypt.
 const LOCAL: u8 = 0;
@@ -34,7 +34,7 @@ pub(super) struct TicketKeys {
     shares: ArcSwap<Shares>,
     /// A random in-memory key, rotated every six hours.
     local: Arc<dyn ProducesTickets>,
-    surroundings: Surroundings,
+    surroundings: TlsContext,
 }
 
 struct Shares {
@@ -44,7 +44,7 @@ struct Shares {
 }
 
 impl TicketKeys {
-    pub(super) fn new(current: KeyShare, surroundings: Surroundings) -> Result<Self, TlsError> {
+    pub(super) fn new(current: KeyShare, surroundings: TlsContext) -> Result<Self, TlsError> {
         let local = rustls::crypto::ring::Ticketer::new();
         let local = local.map_err(|error| TlsError::Tickets { reason: error.to_string() })?;
         let shares = ArcSwap::from_pointee(Shares { current, replaced: None });

@@ -7,7 +7,7 @@
 use rustls::ProtocolVersion;
 use rustls::pki_types::CertificateDer;
 
-use crate::reader::Rest;
+use crate::wire_reader::WireReader;
 
 /// The client details stored in a ticket.
 pub(super) struct Session<'a> {
@@ -18,13 +18,13 @@ pub(super) struct Session<'a> {
 
 impl<'a> Session<'a> {
     pub(super) fn read(encoded: &'a [u8]) -> Option<Self> {
-        let mut rest = Rest(encoded);
+        let mut rest = WireReader(encoded);
         let _server_name = rest.optional(1)?;
         let version = ProtocolVersion::from(u16::try_from(rest.number(2)?).ok()?);
         let _suite = rest.take(2)?;
         let _secret = rest.counted(1)?;
         let _is_secret_extended = rest.take(1)?;
-        let mut certificates = Rest(rest.optional(3)?);
+        let mut certificates = WireReader(rest.optional(3)?);
         let _protocol = rest.optional(1)?;
         let _application_data = rest.counted(2)?;
         let _time_and_age_offset = rest.take(8 + 4)?;

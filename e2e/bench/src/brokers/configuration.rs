@@ -3,7 +3,7 @@
 use test_servers::Pki;
 
 use super::CLUSTER_NAME;
-use super::node::{Place, Ports};
+use super::node::{Placement, Ports};
 
 /// What a benchmark opens is not what is limited here.
 const CONNECTIONS_MAX: u32 = 10_000_000;
@@ -12,9 +12,9 @@ const CONNECTIONS_PER_SECOND: u32 = 1_000_000;
 /// The file of the broker at `place`.
 pub(super) fn render(
     pki: &Pki,
-    place: &Place,
+    place: &Placement,
     ports: &Ports,
-    all: &[(Place, Ports)],
+    all: &[(Placement, Ports)],
     workers: u16,
 ) -> String {
     let (data, tables, address) = (place.data.display(), pki.tables(), place.address);

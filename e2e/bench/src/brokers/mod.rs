@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use broker_admin_api::{
     AddLearnerRequest, BootstrapRequest, BrokerState, BrokerStatus, PromoteRequest, Role, path,
 };
-use broker_policy::outside::EVERYONE;
+use broker_policy::external_user::EVERYONE;
 use broker_policy::records::CONTENT_KIND;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Policy, Record, Role as PolicyRole, RoleAssignment,
@@ -23,7 +23,7 @@ use test_servers::{CLUSTER_ID, Pki};
 
 pub use admin::Admin;
 pub(crate) use node::FLEET_PROGRAM;
-pub use node::{Node, Place};
+pub use node::{Node, Placement};
 
 use crate::target::{Login, Target, Tls, Version};
 
@@ -46,7 +46,7 @@ pub struct ClusterSettings {
     /// An empty directory for certificates, configuration and logs.
     pub folder: PathBuf,
     /// One broker each.
-    pub places: Vec<Place>,
+    pub places: Vec<Placement>,
     /// Workers of each broker; 0: one a core.
     pub workers: u16,
 }
@@ -305,9 +305,9 @@ fn accepted_within(node: &Node, path: &str, body: &str, within: Duration) -> Res
 
 /// Addresses of this machine for brokers that need no namespace: the run's own of 127.0.0.0/8, so that nobody else listens there.
 #[must_use]
-pub fn loopback(brokers: usize, folder: &Path) -> Vec<Place> {
+pub fn loopback(brokers: usize, folder: &Path) -> Vec<Placement> {
     let run = (std::process::id() % 250) as u8 + 1;
-    let place = |ordinal: usize| Place {
+    let place = |ordinal: usize| Placement {
         address: [127, 77, run, ordinal as u8 + 1].into(),
         namespace: None,
         data: folder.join(format!("data-{ordinal}")),

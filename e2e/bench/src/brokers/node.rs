@@ -14,7 +14,7 @@ pub(crate) const FLEET_PROGRAM: &str = "mqtt-broker-fleet";
 
 /// Where a broker runs.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Placement {
     /// Its address.
     pub address: Ipv4Addr,
     /// The network namespace, as `ip netns` knows it; `None`: that of this process.
@@ -32,7 +32,7 @@ pub(super) struct Ports {
     pub(super) admin: u16,
 }
 
-impl Place {
+impl Placement {
     /// In a namespace nobody else listens; on an address of this machine somebody may.
     pub(super) fn ports(&self) -> Result<Ports> {
         if self.namespace.is_some() {
@@ -61,7 +61,7 @@ pub struct Node {
     pub tls: SocketAddr,
     /// Its admin API.
     pub admin: Admin,
-    pub(super) place: Place,
+    pub(super) place: Placement,
     pub(super) launcher: Launcher,
 }
 

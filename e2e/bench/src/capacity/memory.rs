@@ -8,8 +8,8 @@ use std::path::Path;
 use anyhow::Result;
 use serde_json::{Value, json};
 
+use crate::fleet::harness::{Devices, Harness};
 use crate::fleet::queues::PAYLOAD_BYTES;
-use crate::fleet::rig::{Devices, Rig};
 
 /// Workers of most measurements, and of the one that shows their cost.
 const WORKERS: [u16; 2] = [2, 16];
@@ -19,7 +19,7 @@ const QUEUE_LENGTH: u32 = 200;
 /// The bytes and the CPU-microseconds of an idle connection.
 pub(super) fn connection(binaries: &Path, count: u32, is_tls: bool) -> Result<[u64; 2]> {
     eprintln!("{count} idle connections; TLS: {is_tls}");
-    let report = Rig::with(binaries, WORKERS[0], |rig| rig.idle(count as usize, is_tls))?;
+    let report = Harness::with(binaries, WORKERS[0], |rig| rig.idle(count as usize, is_tls))?;
     let costs = [report.bytes_per_connection, report.cpu_micros_per_connection];
     Ok(costs.map(|cost| cost.unwrap_or_default() as u64))
 }
@@ -38,7 +38,7 @@ pub(super) fn device(binaries: &Path, count: u32, is_durable: bool) -> Result<Va
 
 /// The bytes of a device in the leader, in the follower that has its connection, and in the other one.
 fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
-    let bytes = Rig::with(binaries, WORKERS[0], |rig| {
+    let bytes = Harness::with(binaries, WORKERS[0], |rig| {
         let roles = rig.roles()?;
         let add = |prefix: &str| {
             rig.connect(&[Devices {
@@ -61,7 +61,7 @@ fn each_device(binaries: &Path, count: u32, kind: &str) -> Result<[f64; 3]> {
 /// The bytes of a further worker that shares the same clients.
 pub(super) fn worker(binaries: &Path, count: u32) -> Result<u64> {
     let [few, many] = WORKERS.map(|workers| {
-        Rig::with(binaries, workers, |rig| {
+        Harness::with(binaries, workers, |rig| {
             rig.connect(&[Devices {
                 at: 1,
                 prefix: "device".into(),
@@ -78,7 +78,7 @@ pub(super) fn worker(binaries: &Path, count: u32) -> Result<u64> {
 pub(super) fn queues(binaries: &Path, sessions: u32) -> Result<Value> {
     let messages = f64::from(sessions) * f64::from(QUEUE_LENGTH);
     eprintln!("{messages} queued messages");
-    Rig::with(binaries, WORKERS[0], |rig| {
+    Harness::with(binaries, WORKERS[0], |rig| {
         rig.open_queues(sessions)?;
         let fill = |numbers| rig.fill_queues(sessions, numbers).and_then(|()| rig.read());
         let (half, all) = (fill(0..QUEUE_LENGTH / 2)?, fill(QUEUE_LENGTH / 2..QUEUE_LENGTH)?);

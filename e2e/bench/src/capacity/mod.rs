@@ -1,5 +1,5 @@
 //! `mqtt-bench capacity`: the measurements that `mqtt-operator plan` uses.
-//! `operator_core::capacity::Figures` reads them, and documents each field.
+//! `operator_core::capacity::MeasuredCosts` reads them, and documents each field.
 
 mod memory;
 pub(crate) mod traffic;

@@ -10,8 +10,8 @@ use super::LEADS_WITHIN;
 use super::row::Failover;
 use crate::brokers::Brokers;
 use crate::load::check_puback;
+use crate::payload_header::Stamp;
 use crate::process::runtime;
-use crate::stamp::Stamp;
 use crate::target::{Connection, Target, Version};
 use crate::template::PublishTemplate;
 

@@ -2,7 +2,7 @@
 //! and reconnecting devices. The brokers run on loopback, with mutual TLS between them.
 
 mod failover;
-mod returning;
+mod reconnect;
 mod row;
 
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use crate::load::{self, Plan, Report, Spread, Topology};
 use crate::output::Format;
 use crate::tally::median;
 use crate::target::Version;
-use returning::Returning;
+use reconnect::Returning;
 use row::{Case, Failover, Measured};
 
 /// How long the leader is asked for.
@@ -159,8 +159,8 @@ impl Bench<'_> {
         }
         if self.wants(Part::Returning) {
             self.with_brokers(3, 0, |this, brokers| {
-                let figures = returning::measure(brokers, this.args)?;
-                this.line(&format!("\n{}\n{}", returning::HEAD, figures.line()));
+                let figures = reconnect::measure(brokers, this.args)?;
+                this.line(&format!("\n{}\n{}", reconnect::HEAD, figures.line()));
                 this.results.returning = Some(figures);
                 Ok(())
             })?;

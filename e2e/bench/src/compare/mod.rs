@@ -1,9 +1,9 @@
 //! `mqtt-bench compare`: runs the same workloads against Dunlin and Mosquitto.
 
-pub(crate) mod alike;
 pub(crate) mod broker;
 mod measure;
 mod row;
+pub(crate) mod same_config;
 mod table;
 
 use std::path::PathBuf;
@@ -236,8 +236,9 @@ impl Comparison {
             self.head(RETURNING_HEAD);
         }
         let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers = alike::start(&self.programs, folder.path(), self.with_mosquitto, is_durable)?;
-        let figures = alike::returning(self.effort.devices, &brokers, self.effort.rounds)?;
+        let brokers =
+            same_config::start(&self.programs, folder.path(), self.with_mosquitto, is_durable)?;
+        let figures = same_config::returning(self.effort.devices, &brokers, self.effort.rounds)?;
         let measured = measured(row, None, figures)?;
         self.line(&table::returning_row(&measured));
         self.results.returning.push(measured);
@@ -247,8 +248,8 @@ impl Comparison {
     fn at_rest(&mut self, row: &Row) -> Result<()> {
         self.head(AT_REST_HEAD);
         let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let brokers = alike::start(&self.programs, folder.path(), self.with_mosquitto, true)?;
-        let figures = brokers.iter().map(|broker| alike::at_rest(self.effort.rest, broker));
+        let brokers = same_config::start(&self.programs, folder.path(), self.with_mosquitto, true)?;
+        let figures = brokers.iter().map(|broker| same_config::at_rest(self.effort.rest, broker));
         let measured = measured(row, None, figures.collect::<Result<_>>()?)?;
         self.line(&table::at_rest_row(&measured));
         self.results.idle_broker = Some(measured);

@@ -9,8 +9,8 @@ use super::row::{
     IDLE_KILOBYTES_BAR, IDLE_MEGABYTES_BAR, IDLE_PERCENT_BAR, OPENED_MICROS_BAR,
     RETURNING_MICROS_BAR, RETURNING_PER_SECOND_BAR,
 };
-use crate::at_rest::AtRest;
-use crate::returning;
+use crate::idle_usage::IdleUsage;
+use crate::reconnect;
 use crate::tally::Latency;
 
 /// A measured row: the figures of each broker, Dunlin first.
@@ -30,8 +30,8 @@ pub(super) struct Results {
     pub(super) load: Vec<Measured<LoadFigures>>,
     pub(super) idle: Vec<Measured<IdleFigures>>,
     pub(super) subscribe: Vec<Measured<SubscribeFigures>>,
-    pub(super) returning: Vec<Measured<returning::Report>>,
-    pub(super) idle_broker: Option<Measured<AtRest>>,
+    pub(super) returning: Vec<Measured<reconnect::Report>>,
+    pub(super) idle_broker: Option<Measured<IdleUsage>>,
 }
 
 /// The heading of the rows of load.
@@ -135,9 +135,9 @@ pub(super) fn subscribe_row(row: &Measured<SubscribeFigures>) -> String {
     )
 }
 
-pub(super) fn returning_row(row: &Measured<returning::Report>) -> String {
+pub(super) fn returning_row(row: &Measured<reconnect::Report>) -> String {
     let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
-    let micros = |r: &returning::Report| r.cpu_micros_per_device.unwrap_or_default();
+    let micros = |r: &reconnect::Report| r.cpu_micros_per_device.unwrap_or_default();
     format!(
         "| {} | {:.1} | {} | {} | {RETURNING_MICROS_BAR} | {:.0} | {} | {RETURNING_PER_SECOND_BAR} | {:.1} |",
         row.title,
@@ -150,9 +150,9 @@ pub(super) fn returning_row(row: &Measured<returning::Report>) -> String {
     )
 }
 
-pub(super) fn at_rest_row(row: &Measured<AtRest>) -> String {
+pub(super) fn at_rest_row(row: &Measured<IdleUsage>) -> String {
     let (dunlin, mosquitto) = (&row.dunlin, row.mosquitto.as_ref());
-    let megabytes = |rest: &AtRest| {
+    let megabytes = |rest: &IdleUsage| {
         let [all, in_no_file] =
             [rest.private_bytes, rest.anonymous_bytes].map(|bytes| bytes as f64 / 1e6);
         format!("{all:.1} ({in_no_file:.1})")
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn the_rows_of_returning_devices_and_of_an_idle_broker_have_a_cell_for_each_heading() {
         let cells = |text: &str| text.matches('|').count();
-        let report = |micros, devices_per_second| returning::Report {
+        let report = |micros, devices_per_second| reconnect::Report {
             devices: 10,
             devices_per_second,
             cpu_micros_per_device: Some(micros),
@@ -270,7 +270,7 @@ mod tests {
         let text = returning_row(&row("t", report(211.0, 1e3), Some(report(77.0, 9e3))));
         assert_eq!(text, "| t | 211.0 | 77.0 | 2.7 | 100 | 1000 | 9000 | 10000 | 40.0 |");
         assert_eq!(cells(&text), cells(RETURNING_HEAD.lines().nth(1).unwrap()));
-        let rest = AtRest {
+        let rest = IdleUsage {
             private_bytes: 5_600_000,
             anonymous_bytes: 2_000_000,
             cpu_percent: 0.0421,

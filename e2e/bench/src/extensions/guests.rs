@@ -12,7 +12,7 @@ use mqtt_client::{Ack, Message, PacketId, QoS, ReasonCode, Session, request};
 use test_kit::guest::{Module, hook};
 
 use crate::brokers::until;
-use crate::instructions::work::{Connection, connect};
+use crate::instructions::workload::{Connection, connect};
 
 pub(crate) const BY_WORDS: &str = "a hook that reads 64 bytes, eight at a time";
 pub(crate) const BY_BYTES: &str = "a hook that reads them byte by byte";

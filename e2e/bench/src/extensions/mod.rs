@@ -14,9 +14,9 @@ use clap::value_parser;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Message, Packet, PacketId, QoS, Session, request};
 
-use crate::at_rest;
-use crate::compare::alike::start_one;
-use crate::instructions::work::{self, Connection, TOPIC, Traffic, Work};
+use crate::compare::same_config::start_one;
+use crate::idle_usage;
+use crate::instructions::workload::{self, Connection, TOPIC, Traffic, Work};
 use crate::output::print_head;
 use crate::process::{binaries, usage};
 use crate::queued::broker::Broker;
@@ -152,10 +152,10 @@ fn mosquitto(program: &Path, lines: &str) -> Result<Running> {
 impl Row {
     /// Sees that a message arrives as `wanted`, and reads the memory before there is traffic.
     fn new(name: &'static str, broker: Running, wanted: &str) -> Result<Self> {
-        let mut client = work::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
+        let mut client = workload::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
         round_trip(&mut client, wanted).context(name)?;
         drop(client);
-        let idle_bytes = at_rest::watch(broker.pid, Duration::from_secs(1))?.anonymous_bytes;
+        let idle_bytes = idle_usage::watch(broker.pid, Duration::from_secs(1))?.anonymous_bytes;
         Ok(Self { name, broker, idle_bytes, micros: Vec::new() })
     }
 }
@@ -204,7 +204,7 @@ fn beside_a_greedy_guest(binaries: &Path, length: Duration) -> Result<()> {
 
 /// Keeps the greedy module busy, and gives the number of its calls.
 fn publish_until(address: SocketAddr, is_over: &AtomicBool) -> Result<u32> {
-    let (mut publisher, mut calls) = (work::connect(address, "greedy", Session::Clean)?, 0);
+    let (mut publisher, mut calls) = (workload::connect(address, "greedy", Session::Clean)?, 0);
     while !is_over.load(Relaxed) {
         let reason = guests::acknowledged(&mut publisher, GREEDY_TOPIC, PAYLOAD.as_bytes())?;
         ensure!(!reason.is_error(), "the CPU-heavy module failed: {reason:?}");
@@ -214,7 +214,7 @@ fn publish_until(address: SocketAddr, is_over: &AtomicBool) -> Result<u32> {
 }
 
 fn round_trips(address: SocketAddr, length: Duration) -> Result<Latency> {
-    let mut client = work::subscribed(address, Session::Clean, QoS::AtMostOnce)?;
+    let mut client = workload::subscribed(address, Session::Clean, QoS::AtMostOnce)?;
     let (mut tally, start) = (Tally::new()?, Instant::now());
     while start.elapsed() < length {
         std::thread::sleep(PAUSE);

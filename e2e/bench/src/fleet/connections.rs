@@ -5,10 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::FleetArgs;
-use super::rig::{Devices, Rig};
+use super::harness::{Devices, Harness};
 use super::table::{Table, note};
-use crate::compare::alike;
 use crate::compare::broker::path_with_sbin;
+use crate::compare::same_config;
 use crate::idle;
 use crate::target::{Tls, Version};
 
@@ -19,7 +19,7 @@ const ROUNDS: usize = 3;
 pub(super) fn filters(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let count = args.filters;
     for workers in [1, 16] {
-        let bytes = Rig::with(&args.folder()?, workers, |rig| {
+        let bytes = Harness::with(&args.folder()?, workers, |rig| {
             let ([_, at, other], before) = (rig.roles()?, rig.settle()?);
             rig.connect(&[Devices { at, prefix: "device".into(), count, kind: "filters=1" }])?;
             rig.reaches(&rig.brokers.nodes[other], "interest_filters{of=\"peers\"}", count.into())?;
@@ -46,7 +46,7 @@ pub(super) fn idle(args: &FleetArgs, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-impl Rig {
+impl Harness {
     /// Opens idle connections with real sockets at a follower.
     pub(crate) fn idle(&self, connections: usize, is_tls: bool) -> Result<idle::Report> {
         let [_, at, _] = self.roles()?;
@@ -74,11 +74,11 @@ pub(super) fn returning(args: &FleetArgs, table: &mut Table) -> Result<()> {
         let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let lines = format!("persistence {persistence}\nallow_anonymous true\n");
         let brokers = programs.iter().map(|(name, program)| {
-            alike::start_one(Version::V311, name, program, folder.path(), &lines)
+            same_config::start_one(Version::V311, name, program, folder.path(), &lines)
         });
         let brokers = brokers.collect::<Result<Vec<_>>>()?;
         let devices = args.connections.min(RETURNING_MAX) as usize;
-        let reports = alike::returning(devices, &brokers, ROUNDS)?;
+        let reports = same_config::returning(devices, &brokers, ROUNDS)?;
         let mut micros = reports.iter().filter_map(|report| report.cpu_micros_per_device);
         let own = micros.next().context("no broker was measured")?;
         let what = format!("CPU time for a device to resume its session {place}, on one broker");

@@ -1,11 +1,11 @@
 //! `mqtt-bench fleet`: measures a large fleet on three brokers against performance targets.
 
+mod broker_failure;
 mod connections;
-mod deaths;
+pub(crate) mod harness;
 mod metrics;
 mod plan;
 pub(crate) mod queues;
-pub(crate) mod rig;
 mod sessions;
 mod table;
 
@@ -16,7 +16,7 @@ use anyhow::{Result, ensure};
 use clap::{ValueEnum, value_parser};
 
 use crate::process::binaries;
-use rig::Rig;
+use harness::Harness;
 use table::Table;
 
 /// Measures the cost of millions of devices on three brokers, against performance targets.
@@ -126,8 +126,8 @@ impl FleetArgs {
         std::time::Duration::from_millis(self.watch_millis)
     }
 
-    fn with_rig<T>(&self, measure: impl FnOnce(&mut Rig) -> Result<T>) -> Result<T> {
-        Rig::with(&self.folder()?, self.workers, measure)
+    fn with_rig<T>(&self, measure: impl FnOnce(&mut Harness) -> Result<T>) -> Result<T> {
+        Harness::with(&self.folder()?, self.workers, measure)
     }
 }
 
@@ -143,10 +143,10 @@ pub fn main(args: &FleetArgs) -> Result<()> {
         (&[Part::Filters], connections::filters),
         (&[Part::Idle], connections::idle),
         (&[Part::Returning], connections::returning),
-        (&[Part::Wills], deaths::wills),
+        (&[Part::Wills], broker_failure::wills),
         (&[Part::Queues, Part::Still], queues::measure),
         (&[Sessions, Scrape, Listing, Backup, Snapshot, Broadcast, Join], sessions::measure),
-        (&[Part::Deaths], deaths::turns),
+        (&[Part::Deaths], broker_failure::turns),
         (&[Part::Plan], plan::measure),
     ];
     let mut table = Table::begin();

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::FleetArgs;
+use super::harness::Devices;
 use super::queues::PAYLOAD_BYTES;
-use super::rig::Devices;
 use super::table::Table;
 use crate::capacity::traffic::durable_cores;
 

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use super::harness::{Devices, Harness, QUEUED, most_grown};
 use super::metrics::turn_row;
-use super::rig::{Devices, QUEUED, Rig, most_grown};
 use super::table::{Table, note};
 use super::{FleetArgs, Part};
 use crate::brokers::Node;
@@ -25,7 +25,7 @@ pub(crate) struct Reading {
     written: Vec<f64>,
 }
 
-impl Rig {
+impl Harness {
     /// Makes sessions whose devices are away.
     pub(crate) fn open_queues(&self, count: u32) -> Result<()> {
         self.connect(&[Devices {
@@ -110,7 +110,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     })
 }
 
-fn stand_still(rig: &Rig, args: &FleetArgs, messages: f64, table: &mut Table) -> Result<()> {
+fn stand_still(rig: &Harness, args: &FleetArgs, messages: f64, table: &mut Table) -> Result<()> {
     let before = rig.read()?;
     std::thread::sleep(args.watch());
     let [.., written] = rig.read()?.since(&before);
@@ -137,7 +137,7 @@ struct Traffic {
     written: f64,
 }
 
-fn traffic(rig: &Rig) -> Result<Traffic> {
+fn traffic(rig: &Harness) -> Result<Traffic> {
     // The first snapshot still stores the newest messages.
     rig.cause_snapshots()?;
     let totals =

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use broker_admin_api::{ClientList, ClientOrder, ClientQuery, Gathered, path};
 
+use super::harness::{Devices, Harness, QUEUED, STEP_WITHIN, most_grown, spread};
 use super::metrics::turn_row;
-use super::rig::{Devices, QUEUED, Rig, STEP_WITHIN, most_grown, spread};
 use super::table::{Table, note};
 use super::{FleetArgs, Part};
 use crate::brokers::until;
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(2);
 const PAGES: usize = 3;
 
 /// Something that happens to the cluster. It leaves the publisher's broker running, whose ordinal it gets.
-type Work = fn(&mut Rig, &FleetArgs, usize) -> Result<()>;
+type Work = fn(&mut Harness, &FleetArgs, usize) -> Result<()>;
 
 pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     let works: [(Part, &str, Work); 7] = [
@@ -54,7 +54,7 @@ pub(super) fn measure(args: &FleetArgs, table: &mut Table) -> Result<()> {
     })
 }
 
-fn create(rig: &Rig, count: u32, table: &mut Table) -> Result<()> {
+fn create(rig: &Harness, count: u32, table: &mut Table) -> Result<()> {
     let (scraped, before, started) = (rig.scrape()?, rig.settle()?, Instant::now());
     rig.connect(&spread("device", count, "durable=true,filters=2,stay=false"))?;
     let count = f64::from(count);
@@ -68,9 +68,9 @@ fn create(rig: &Rig, count: u32, table: &mut Table) -> Result<()> {
 
 /// The longest time to a PUBACK during `work`. If the connection is closed, the wait goes on over a new one.
 fn longest_wait(
-    rig: &mut Rig,
+    rig: &mut Harness,
     at: usize,
-    work: impl FnOnce(&mut Rig) -> Result<()>,
+    work: impl FnOnce(&mut Harness) -> Result<()>,
 ) -> Result<Duration> {
     let (address, login) = (rig.brokers.nodes[at].plain, rig.brokers.login.clone());
     let mut kept = Some(rig.client(at, "publisher", false)?);
@@ -100,13 +100,13 @@ fn longest_wait(
     })
 }
 
-fn rest(_: &mut Rig, args: &FleetArgs, _: usize) -> Result<()> {
+fn rest(_: &mut Harness, args: &FleetArgs, _: usize) -> Result<()> {
     std::thread::sleep(args.watch());
     Ok(())
 }
 
 /// Several scrapes, because only some of them look at the ages of the queues.
-fn scrape(rig: &mut Rig, args: &FleetArgs, _: usize) -> Result<()> {
+fn scrape(rig: &mut Harness, args: &FleetArgs, _: usize) -> Result<()> {
     for _ in 0..4 {
         std::thread::sleep(args.watch());
         rig.scrape()?;
@@ -114,7 +114,7 @@ fn scrape(rig: &mut Rig, args: &FleetArgs, _: usize) -> Result<()> {
     Ok(())
 }
 
-fn list(rig: &mut Rig, _: &FleetArgs, at: usize) -> Result<()> {
+fn list(rig: &mut Harness, _: &FleetArgs, at: usize) -> Result<()> {
     let admin = &rig.brokers.nodes[at].admin;
     for order in [ClientOrder::Id, ClientOrder::Queue] {
         let mut query = ClientQuery { order, limit: 1_000, ..ClientQuery::default() };
@@ -131,11 +131,11 @@ fn list(rig: &mut Rig, _: &FleetArgs, at: usize) -> Result<()> {
     Ok(())
 }
 
-fn back_up(rig: &mut Rig, _: &FleetArgs, _: usize) -> Result<()> {
+fn back_up(rig: &mut Harness, _: &FleetArgs, _: usize) -> Result<()> {
     rig.brokers.nodes[rig.roles()?[0]].admin.get(path::BACKUP, STEP_WITHIN).map(drop)
 }
 
-fn broadcast(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
+fn broadcast(rig: &mut Harness, args: &FleetArgs, at: usize) -> Result<()> {
     let mut client = rig.client(at, "announcer", false)?;
     client.publish("fleet/all/notice", 64, 0)?;
     client.wait_for_acknowledgements()?;
@@ -143,7 +143,7 @@ fn broadcast(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
 }
 
 /// A follower loses its disk, and joins under a new identity.
-fn join(rig: &mut Rig, args: &FleetArgs, at: usize) -> Result<()> {
+fn join(rig: &mut Harness, args: &FleetArgs, at: usize) -> Result<()> {
     let [leader, first, second] = rig.roles()?;
     rig.brokers.replace_disk(leader, if first == at { second } else { first }, STEP_WITHIN)?;
     rig.brokers.ready(STEP_WITHIN)?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ANSWERS_WITHIN, IdentityArgs, Requester, cpu, print_head};
 use crate::brokers::until;
-use crate::compare::alike::start_one;
+use crate::compare::same_config::start_one;
 use crate::process::{runtime, settled, usage};
 use crate::tally::Tally;
 use crate::target::{Login, Target, Version};

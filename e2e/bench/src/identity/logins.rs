@@ -8,7 +8,7 @@ use mqtt_client::{Options, request};
 use operator_pki::LeafRequest;
 use test_servers::Pki;
 
-use super::{Cluster, IdentityArgs, cpu, print_head, sources};
+use super::{Cluster, IdentityArgs, cpu, print_head, providers};
 use crate::process::runtime;
 use crate::target::{Login, Target, Tls, Version};
 
@@ -26,7 +26,7 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     let cluster = args.broker(&[], 0)?;
     let own = vec![cluster.brokers.login.clone(); CLIENTS as usize];
     println!("| built-in user | {} | | |", by_password(cluster, &own, rounds)?);
-    for (name, start) in sources::ALL {
+    for (name, start) in providers::ALL {
         let Some(served) = start(CLIENTS) else {
             println!("| {name} | not installed | | | |");
             continue;

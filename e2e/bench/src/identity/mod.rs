@@ -2,8 +2,8 @@
 
 mod control;
 mod logins;
+mod providers;
 mod publish;
-mod sources;
 pub(crate) mod storm;
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use broker_config::RawSource;
+use broker_config::RawProvider;
 use clap::{ValueEnum, value_parser};
 use mqtt_client::{Message, Options, Packet, PacketId, QoS, request};
 
@@ -127,11 +127,11 @@ impl IdentityArgs {
     }
 
     /// One broker that asks these sources, and keeps their answers for `cache_seconds`.
-    fn broker(&self, sources: &[RawSource], cache_seconds: u32) -> Result<Cluster> {
+    fn broker(&self, sources: &[RawProvider], cache_seconds: u32) -> Result<Cluster> {
         let mut tables = String::new();
         for (number, source) in sources.iter().cloned().enumerate() {
             let (name, cache_seconds) = (format!("source-{number}"), Some(cache_seconds));
-            let source = RawSource { name, cache_seconds, ..source };
+            let source = RawProvider { name, cache_seconds, ..source };
             tables += &toml::to_string(&BTreeMap::from([("authentication", [source])]))?;
         }
         self.cluster(1, &tables)

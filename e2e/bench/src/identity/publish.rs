@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use broker_config::SOURCES_MAX;
 
-use super::{Cluster, IdentityArgs, print_head, sources};
+use super::{Cluster, IdentityArgs, print_head, providers};
 use crate::load::{self, Plan, Topology};
 use crate::tally::median;
 use crate::target::{Login, Target, Version};
@@ -15,7 +15,7 @@ const ROUNDS: usize = 3;
 const PAIRS: usize = 10;
 
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {
-    let served = sources::http(1);
+    let served = providers::http(1);
     let without = args.broker(&[], 0)?;
     let with = args.broker(&vec![served.source.clone(); SOURCES_MAX], 60)?;
     let mut rows = [

@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow};
 use futures::stream::{FuturesUnordered, TryStreamExt as _};
 use mqtt_client::Options;
 
-use super::{IdentityArgs, Requester, print_head, sources};
+use super::{IdentityArgs, Requester, print_head, providers};
 use crate::process::{allow_connections, runtime, settled};
 use crate::tally::{Latency, Tally};
 use crate::target::{Connection, Target, Version};
@@ -24,7 +24,7 @@ const TOPIC: &str = "bench/echo";
 pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     let devices = args.devices;
     allow_connections(devices as usize)?;
-    let Some((server, source)) = sources::postgres(devices + 1) else {
+    let Some((server, source)) = providers::postgres(devices + 1) else {
         println!("Skipping the storm: install PostgreSQL.");
         return Ok(());
     };
@@ -51,7 +51,7 @@ pub(super) fn run(args: &IdentityArgs) -> Result<()> {
     ] {
         let (questions, failures) = (server.questions(), Cell::new(0));
         let device = |number| {
-            let login = Some(sources::login(shared.unwrap_or(number)));
+            let login = Some(providers::login(shared.unwrap_or(number)));
             connect(Target { login, ..target.clone() }, number, &failures)
         };
         let ((connections, took), latency) = beside_echoes(&target, || {

@@ -12,13 +12,13 @@ use test_kit::Launcher;
 pub(super) const CONSOLE: &str = "[console]\nlisten = \"127.0.0.1:0\"\n";
 
 /// A running broker whose instructions are counted.
-pub(super) struct Counted {
+pub(super) struct ProfiledBroker {
     launcher: Launcher,
 }
 
-test_kit::deref_to_launcher!(Counted);
+test_kit::deref_to_launcher!(ProfiledBroker);
 
-impl Counted {
+impl ProfiledBroker {
     /// `more` has further tables of its configuration.
     pub(super) fn start(program: &Path, more: &str) -> Result<Self> {
         let program = program.canonicalize().with_context(|| program.display().to_string())?;

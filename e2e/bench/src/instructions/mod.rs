@@ -2,8 +2,8 @@
 //! callgrind. Unlike timings, the counts are reproducible on a shared machine.
 
 mod callgrind;
-mod views;
-pub(crate) mod work;
+mod live_views;
+pub(crate) mod workload;
 
 use std::path::PathBuf;
 
@@ -13,8 +13,8 @@ use mqtt_client::QoS;
 use crate::extensions::guests;
 use crate::output::print_head;
 use crate::schemas::sample::Sample;
-use callgrind::Counted;
-use work::{Traffic, Work};
+use callgrind::ProfiledBroker;
+use workload::{Traffic, Work};
 
 const ROWS: [(&str, Work); 5] = [
     ("a QoS 0 message", Work::Messages { qos: QoS::AtMostOnce, is_durable: false }),
@@ -76,7 +76,7 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
         None => print_head(title, &["", "now"]),
     }
     if args.views {
-        for view in views::ALL {
+        for view in live_views::ALL {
             let count = view.count(&args.binaries, args.rounds).context(view.name)?;
             println!("{}", row(view.name, count, None));
         }
@@ -84,7 +84,7 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
     }
     for (name, work) in ROWS {
         let count = |binaries: &PathBuf| {
-            let broker = Counted::start(&binaries.join("mqtt-broker"), "")?;
+            let broker = ProfiledBroker::start(&binaries.join("mqtt-broker"), "")?;
             count(&broker, work, Traffic::default(), args.rounds).context(name)
         };
         let (now, before) = (count(&args.binaries)?, args.beside.as_ref().map(count).transpose()?);
@@ -96,9 +96,9 @@ pub fn main(args: &InstructionsArgs) -> Result<()> {
 fn count_schemas(args: &InstructionsArgs) -> Result<()> {
     let (program, work) = (args.binaries.join("mqtt-broker"), ROWS[0].1);
     let print = |name: &str, tables: &str, checked: &str, traffic: Traffic, rounds| -> Result<()> {
-        let without = count(&Counted::start(&program, "")?, work, traffic.clone(), rounds)?;
-        let broker = Counted::start(&program, tables)?;
-        work::ensure_checked(broker.address, checked)?;
+        let without = count(&ProfiledBroker::start(&program, "")?, work, traffic.clone(), rounds)?;
+        let broker = ProfiledBroker::start(&program, tables)?;
+        workload::ensure_checked(broker.address, checked)?;
         println!("{}", row(name, count(&broker, work, traffic, rounds)?, Some(without)));
         Ok(())
     };
@@ -113,7 +113,8 @@ fn count_schemas(args: &InstructionsArgs) -> Result<()> {
         let (name, payload) = (sample.to_string(), sample.payload());
         // A large message takes callgrind long, and a few show its cost.
         let rounds = args.rounds.div_ceil(if payload.len() > 10_000 { 20 } else { 1 });
-        print(&name, &sample.table()?, work::TOPIC, Traffic::of(payload), rounds).context(name)?;
+        print(&name, &sample.table()?, workload::TOPIC, Traffic::of(payload), rounds)
+            .context(name)?;
     }
     Ok(())
 }
@@ -125,11 +126,13 @@ fn count_extensions(args: &InstructionsArgs) -> Result<()> {
     for (name, module, topic, traffic) in [
         ("publish and deliver hooks on other topics", hooks.clone(), other, plain()),
         ("the same, with a route cache miss", hooks, other, Traffic::uncached()),
-        (guests::BY_WORDS, guests::by_words(), work::TOPIC, plain()),
-        (guests::BY_BYTES, guests::by_bytes(), work::TOPIC, plain()),
+        (guests::BY_WORDS, guests::by_words(), workload::TOPIC, plain()),
+        (guests::BY_BYTES, guests::by_bytes(), workload::TOPIC, plain()),
     ] {
-        let without = count(&Counted::start(&program, "")?, work, traffic.clone(), args.rounds)?;
-        let broker = Counted::start(&program, &guests::table(folder.path(), &module, topic)?)?;
+        let without =
+            count(&ProfiledBroker::start(&program, "")?, work, traffic.clone(), args.rounds)?;
+        let broker =
+            ProfiledBroker::start(&program, &guests::table(folder.path(), &module, topic)?)?;
         guests::until_called(broker.address, topic).context(name)?;
         let with = count(&broker, work, traffic, args.rounds).context(name)?;
         println!("{}", row(name, with, Some(without)));
@@ -146,10 +149,11 @@ fn count_streams(args: &InstructionsArgs) -> Result<()> {
         (("the same, with a route cache miss", ROWS[0].1), Traffic::uncached()),
         (ROWS[3], Traffic::default()),
     ] {
-        let without = count(&Counted::start(&program, "")?, work, traffic.clone(), args.rounds)?;
-        let broker = Counted::start(&program, table)?;
+        let without =
+            count(&ProfiledBroker::start(&program, "")?, work, traffic.clone(), args.rounds)?;
+        let broker = ProfiledBroker::start(&program, table)?;
         crate::brokers::until("the stream is active", || {
-            work::ensure_wanted(broker.address, "bench/other")
+            workload::ensure_wanted(broker.address, "bench/other")
         })?;
         println!("{}", row(name, count(&broker, work, traffic, args.rounds)?, Some(without)));
     }
@@ -157,7 +161,7 @@ fn count_streams(args: &InstructionsArgs) -> Result<()> {
 }
 
 /// Instructions for one piece of the work.
-fn count(broker: &Counted, work: Work, traffic: Traffic, rounds: u32) -> Result<f64> {
+fn count(broker: &ProfiledBroker, work: Work, traffic: Traffic, rounds: u32) -> Result<f64> {
     let mut clients = work.connect(broker.address, traffic)?;
     // The first rounds fill caches and grow buffers.
     clients.run(rounds.div_ceil(10))?;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Result, anyhow};
 
 use super::{FILTER, IntegrationsArgs, TOPIC, timed};
-use crate::compare::alike::start_one;
+use crate::compare::same_config::start_one;
 use crate::output::print_head;
 use crate::queued::client::Client;
 use crate::storm::is_installed;

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::FILTER;
-use super::stores::{Place, Reading, Store};
+use super::stores::{Destination, Reading, Store};
 use crate::process::runtime;
 
 /// Messages in a full batch.
@@ -34,7 +34,7 @@ pub(super) struct Consumer {
 
 impl Consumer {
     /// Returns when it has subscribed.
-    pub(super) fn start(broker: SocketAddr, place: Place) -> Result<Self> {
+    pub(super) fn start(broker: SocketAddr, place: Destination) -> Result<Self> {
         let ((ready, is_ready), (stop, stopped)) = (oneshot::channel(), oneshot::channel());
         let run = async move {
             let store = place.connect().await?;

@@ -8,13 +8,13 @@ use anyhow::{Result, ensure};
 use test_servers::{Kafka, KafkaAdmin, PASSWORD, Postgres, Proxy};
 
 use super::consumer::{BATCH, Consumer, LINGER, WINDOW};
-use super::stores::{Place, Reading};
+use super::stores::{Destination, Reading};
 use super::{Broker, FILTER, IntegrationsArgs, WITHIN, micros_each, publish, timed};
 use crate::output::print_head;
 use crate::process::{runtime, usage};
 
 #[derive(Clone, Copy)]
-enum Way {
+enum Writer {
     Rule,
     Consumer,
 }
@@ -25,7 +25,7 @@ pub(super) fn postgresql(args: &IntegrationsArgs) -> Result<()> {
         return Ok(());
     };
     postgres.sql("CREATE TABLE readings (n int8 PRIMARY KEY, temperature float8, topic text)");
-    let place = Place::Table { address: postgres.server.address() };
+    let place = Destination::Table { address: postgres.server.address() };
     compare(args, "a row in PostgreSQL (primary key, no fsync)", |way| {
         let figures = measure(args, way, &place);
         postgres.sql("TRUNCATE readings");
@@ -44,7 +44,7 @@ pub(super) fn kafka(args: &IntegrationsArgs) -> Result<()> {
         let (address, name) =
             (kafka.server.address(), format!("readings-{}", topics.replace(topics.get() + 1)));
         KafkaAdmin(address.clone()).create_topic(&name);
-        let figures = measure(args, way, &Place::Topic { address, name: name.clone() })?;
+        let figures = measure(args, way, &Destination::Topic { address, name: name.clone() })?;
         let number =
             |value: &String| serde_json::from_str(value).ok().map(|reading: Reading| reading.n);
         let distinct = BTreeSet::from_iter(kafka.read(&name, "%s").iter().filter_map(number)).len();
@@ -56,9 +56,9 @@ pub(super) fn kafka(args: &IntegrationsArgs) -> Result<()> {
 fn compare(
     args: &IntegrationsArgs,
     target: &str,
-    measure: impl Fn(Way) -> Result<[f64; 3]>,
+    measure: impl Fn(Writer) -> Result<[f64; 3]>,
 ) -> Result<()> {
-    let rows = [("a rule", Way::Rule), ("a rumqttc consumer", Way::Consumer)];
+    let rows = [("a rule", Writer::Rule), ("a rumqttc consumer", Writer::Consumer)];
     let medians = args.in_turn(&rows, |(_, way)| measure(*way))?;
     print_head(
         &format!(
@@ -74,7 +74,7 @@ fn compare(
 }
 
 /// A broker with a rule that writes to `place`. The sink's password goes into `folder`.
-fn with_rule(args: &IntegrationsArgs, place: &Place, folder: &Path) -> Result<Broker> {
+fn with_rule(args: &IntegrationsArgs, place: &Destination, folder: &Path) -> Result<Broker> {
     let password_file = folder.join("password");
     std::fs::write(&password_file, PASSWORD)?;
     let ((sink, action), linger) = (place.sink(&password_file), LINGER.as_millis());
@@ -93,12 +93,12 @@ fn with_rule(args: &IntegrationsArgs, place: &Place, folder: &Path) -> Result<Br
 }
 
 /// Messages a second, and the CPU-µs for each in the broker and in the consumer.
-fn measure(args: &IntegrationsArgs, way: Way, place: &Place) -> Result<[f64; 3]> {
+fn measure(args: &IntegrationsArgs, way: Writer, place: &Destination) -> Result<[f64; 3]> {
     let (runtime, folder) = (runtime()?, tempfile::tempdir()?);
     let store = runtime.block_on(place.connect())?;
     let (dunlin, consumer) = match way {
-        Way::Rule => (with_rule(args, place, folder.path())?, None),
-        Way::Consumer => {
+        Writer::Rule => (with_rule(args, place, folder.path())?, None),
+        Writer::Consumer => {
             let dunlin = args.dunlin("", &format!("inflight_max = {WINDOW}"))?;
             let consumer = Consumer::start(dunlin.address, place.clone())?;
             (dunlin, Some(consumer))
@@ -113,10 +113,10 @@ fn measure(args: &IntegrationsArgs, way: Way, place: &Place) -> Result<[f64; 3]>
 }
 
 /// What messages cost while the link to the database is cut. All must arrive afterwards.
-fn waiting(args: &IntegrationsArgs, link: &Proxy, table: &Place) -> Result<()> {
+fn waiting(args: &IntegrationsArgs, link: &Proxy, table: &Destination) -> Result<()> {
     link.cut();
     let folder = tempfile::tempdir()?;
-    let dunlin = with_rule(args, &Place::Table { address: link.address() }, folder.path())?;
+    let dunlin = with_rule(args, &Destination::Table { address: link.address() }, folder.path())?;
     let broker = &dunlin;
     let resident = || broker.settle(WITHIN).and_then(|()| Ok(usage(broker.id())?.resident_bytes));
     let before = resident()?;

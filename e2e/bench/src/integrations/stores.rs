@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use broker_config::{KafkaSink, SinkSpec, TlsMode};
-use broker_pipeline::{KafkaRecord, Request};
+use broker_integration_spec::{KafkaRecord, Request};
 use broker_sinks::{Item, Outcome, Sink};
 use serde::{Deserialize, Serialize};
 use test_servers::{DATABASE, KafkaAdmin, PASSWORD, USER};
@@ -23,7 +23,7 @@ pub(super) struct Reading {
 
 /// An empty table, or an empty topic with one partition.
 #[derive(Clone)]
-pub(super) enum Place {
+pub(super) enum Destination {
     Table { address: String },
     Topic { address: String, name: String },
 }
@@ -33,7 +33,7 @@ pub(super) enum Store {
     Topic { sink: Sink, admin: KafkaAdmin, name: String },
 }
 
-impl Place {
+impl Destination {
     /// The tables of `broker.toml` for the sink `store`, and the key of an action that writes there.
     pub(super) fn sink(&self, password_file: &std::path::Path) -> (String, String) {
         match self {

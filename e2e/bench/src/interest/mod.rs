@@ -14,14 +14,14 @@ use serde::Serialize;
 
 use crate::brokers::{Brokers, ClusterSettings, Node, loopback};
 use crate::output::OutputArgs;
+use crate::payload_header::Stamp;
 use crate::process::{allow_connections, runtime, settled};
-use crate::stamp::Stamp;
 use crate::subscribe::{self, FILTERS_PER_PACKET, SUBSCRIBING};
 use crate::target::{Connection, Target, TargetArgs, Version};
 use crate::template::PublishTemplate;
-use returned::Returned;
+use resync::Resync;
 
-mod returned;
+mod resync;
 
 /// How long messages to all filters are waited for.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(60);
@@ -94,7 +94,7 @@ pub struct Report {
     /// CPU time of all brokers for each of them, in microseconds.
     pub cpu_micros_per_change: Option<f64>,
     /// A peer that was killed and came back, where brokers were started here.
-    pub returned: Option<Returned>,
+    pub returned: Option<Resync>,
 }
 
 struct Bench {
@@ -214,7 +214,7 @@ impl Bench {
         }
         if let Some(node) = last {
             drop(publishers);
-            report.returned = Some(returned::measure(node, settings.filters)?);
+            report.returned = Some(resync::measure(node, settings.filters)?);
             // What it says it knows is shown as before.
             let mut publisher = [self.publisher(self.peers.len() - 1).await?];
             report.messages += settings.filters;

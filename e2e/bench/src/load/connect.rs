@@ -4,13 +4,13 @@ use anyhow::{Context, Result, ensure};
 use mqtt_client::{Options, PacketId, Session, request};
 
 use super::Settings;
-use super::plan::Plan;
+use super::topology::Plan;
 use crate::target::Connection;
 use crate::template::PublishTemplate;
 
 /// The place of a connection in the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seat {
+pub(super) struct Slot {
     group: usize,
     /// The publisher's number in its group; `None`: a subscriber.
     publisher: Option<usize>,
@@ -18,17 +18,17 @@ pub(super) struct Seat {
     n: usize,
 }
 
-impl Seat {
+impl Slot {
     pub(super) const fn is_subscriber(&self) -> bool {
         self.publisher.is_none()
     }
 }
 
 /// The places of one group.
-pub(super) fn places(plan: &Plan, group: usize) -> impl Iterator<Item = Seat> + use<> {
+pub(super) fn places(plan: &Plan, group: usize) -> impl Iterator<Item = Slot> + use<> {
     let (subscribers, publishers) = (plan.subscribers, plan.publishers);
     let first = group * (subscribers + publishers);
-    (0..subscribers + publishers).map(move |at| Seat {
+    (0..subscribers + publishers).map(move |at| Slot {
         group,
         publisher: at.checked_sub(subscribers),
         n: first + at,
@@ -43,7 +43,7 @@ fn client_id(n: usize) -> String {
 }
 
 /// Ends the session that a subscriber of a durable load has left.
-pub(super) async fn discard(settings: &Settings, place: Seat) -> Result<()> {
+pub(super) async fn discard(settings: &Settings, place: Slot) -> Result<()> {
     let target = settings.target_of(place.group, true);
     target.connect(place.n, Options::new(&client_id(place.n))).await?;
     Ok(())
@@ -60,8 +60,8 @@ pub(super) struct Opened {
     pub(super) receive_maximum: u16,
 }
 
-pub(super) async fn open(settings: &Settings, place: Seat) -> Result<Opened> {
-    let Seat { group, publisher, n } = place;
+pub(super) async fn open(settings: &Settings, place: Slot) -> Result<Opened> {
+    let Slot { group, publisher, n } = place;
     let session = match publisher {
         None if settings.is_durable => Session::Kept { seconds: KEPT_SECONDS },
         _ => Session::Clean,

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use mqtt_client::{Ack, Frame, Packet, PacketId, ProtocolVersion};
 
 use crate::load::{Receiver, Sender, Windows};
-use crate::stamp::Stamp;
+use crate::payload_header::Stamp;
 use crate::tally::Tally;
 use crate::template::{PublishTemplate, qos_of};
 use crate::window::Window;

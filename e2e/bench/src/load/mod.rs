@@ -2,12 +2,12 @@
 
 mod connect;
 mod pace;
-mod plan;
 mod receiver;
 mod report;
 mod sender;
 mod shared;
 mod thread;
+mod topology;
 
 #[cfg(test)]
 mod exchange_test;
@@ -19,12 +19,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail, ensure};
 
-pub use plan::{Plan, Topology};
 pub use receiver::{Receiver, Windows};
 pub(crate) use report::NothingDelivered;
 pub use report::{BrokerCost, Report};
 pub use sender::Sender;
 pub(crate) use sender::{Refused, check_puback};
+pub use topology::{Plan, Topology};
 
 use crate::output::OutputArgs;
 use crate::process::{allow_connections, usage};
@@ -164,7 +164,7 @@ pub struct Settings {
     pub qos: u8,
     /// Whether the subscribers' sessions outlive their connections.
     pub is_durable: bool,
-    /// Bytes of each payload, at least [`crate::stamp::Stamp::BYTES`].
+    /// Bytes of each payload, at least [`crate::payload_header::Stamp::BYTES`].
     pub payload_bytes: usize,
     /// Messages on their way per publisher; `None`: [`Plan::window`].
     pub window: Option<u32>,

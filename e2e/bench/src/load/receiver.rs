@@ -6,7 +6,7 @@ use std::rc::Rc;
 use anyhow::Result;
 use mqtt_client::{Ack, AckKind, Error, Frame, Packet};
 
-use crate::stamp::Stamp;
+use crate::payload_header::Stamp;
 use crate::tally::Tally;
 use crate::template::{Delivery, PublishTemplate};
 use crate::window::Window;

@@ -5,7 +5,7 @@ use std::fmt;
 use anyhow::{Result, bail};
 use serde::Serialize;
 
-use super::plan::Topology;
+use super::topology::Topology;
 use super::{Measured, Settings};
 use crate::tally::{Latency, Tally};
 use crate::target::Version;

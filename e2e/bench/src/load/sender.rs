@@ -3,7 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use mqtt_client::{Ack, AckKind, Frame, Packet, PacketId, QoS};
 
-use crate::stamp::Stamp;
+use crate::payload_header::Stamp;
 use crate::template::PublishTemplate;
 use crate::window::Window;
 

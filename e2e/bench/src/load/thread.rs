@@ -97,7 +97,7 @@ async fn open_all(settings: &Settings, groups: &Range<usize>) -> Result<Vec<Open
 /// Ends what the subscribers' sessions would be kept for.
 async fn discard_all(settings: &Settings, groups: &Range<usize>) -> Result<()> {
     let places = groups.clone().flat_map(|group| connect::places(&settings.plan, group));
-    let subscribers = places.filter(connect::Seat::is_subscriber);
+    let subscribers = places.filter(connect::Slot::is_subscriber);
     futures::stream::iter(subscribers.map(|place| discard(settings, place)))
         .buffer_unordered(OPENING_MAX)
         .try_collect()

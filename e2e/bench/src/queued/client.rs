@@ -11,7 +11,7 @@ use mqtt_client::{
 };
 
 use crate::load::check_puback;
-use crate::stamp::Stamp;
+use crate::payload_header::Stamp;
 use crate::target::Login;
 
 /// How long the broker may be silent.

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::value_parser;
 use mqtt_client::{Packet, QoS, Session};
 
-use crate::instructions::work::{self, Traffic};
+use crate::instructions::workload::{self, Traffic};
 use crate::output::print_head;
 use crate::process::{binaries, thread_cpu, usage};
 use crate::queued::broker::Broker;
@@ -69,11 +69,11 @@ fn measure(args: &SchemasArgs, sample: Sample, validator: Option<Validator>) -> 
     }
     broker.start()?;
     if validator.is_none() {
-        work::ensure_checked(broker.address, work::TOPIC)?;
+        workload::ensure_checked(broker.address, workload::TOPIC)?;
     }
     let mut traffic = Traffic::of(sample.payload());
-    let mut consumer = work::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
-    let mut publisher = work::connect(broker.address, "publisher", Session::Clean)?;
+    let mut consumer = workload::subscribed(broker.address, Session::Clean, QoS::AtMostOnce)?;
+    let mut publisher = workload::connect(broker.address, "publisher", Session::Clean)?;
     let (pid, length) = (broker.id(), Duration::from_secs(args.seconds));
     // The publisher is at most three rounds ahead, so the broker drops nothing.
     let (announce, rounds) = mpsc::sync_channel::<u32>(1);

@@ -7,7 +7,7 @@ use broker_config::{ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion};
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use serde_json::Value;
 
-use crate::instructions::work::TOPIC;
+use crate::instructions::workload::TOPIC;
 
 const JSON_SCHEMA: &str = r#"{
   "type": "object",

@@ -11,8 +11,8 @@ use clap::value_parser;
 use operator_pki::LeafRequest;
 use test_servers::Pki;
 
-use crate::compare::alike::start_one;
 use crate::compare::broker::path_with_sbin;
+use crate::compare::same_config::start_one;
 use crate::output::print_head;
 use crate::process::{allow_connections, binaries};
 use crate::target::{Target, Tls, Version};

@@ -4,14 +4,14 @@ use std::future::poll_fn;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use broker_pipeline::StreamRecord;
+use broker_integration_spec::StreamRecord;
 use broker_policy::Record;
 use jiff::Timestamp;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Error, Options, Packet, PacketId, QoS, request};
 use serde_json::{from_value, json};
 use test_kit::DEADLINE;
-use test_kit::replays::Place;
+use test_kit::stream_checker::StreamPosition;
 use tokio::time::timeout;
 
 use super::{NAME, PAYLOAD_BYTES, Store};
@@ -100,7 +100,9 @@ impl Store for Dunlin {
             let mut reader = self.reader(0, &format!("{time:.6}")).await?;
             let packet = timeout(DEADLINE, reader.receive()).await??.packet()?;
             let Packet::Publish(first) = packet else { bail!(Error::unexpected(&packet)) };
-            let id = Place::of(first.properties.user_properties.iter()).context("no stream-id")?.id;
+            let id = StreamPosition::of(first.properties.user_properties.iter())
+                .context("no stream-id")?
+                .id;
             ensure!(id >= time.as_microsecond() as u64, "message {id} is older than {time}");
             Ok(started.elapsed())
         })

@@ -1,8 +1,8 @@
 //! `mqtt-bench streams`: compares a stream with a Kafka topic on writes, replay, seeks and memory.
 
-mod crowd;
 mod dunlin;
 mod kafka;
+mod many_readers;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -81,7 +81,7 @@ pub fn main(args: &StreamsArgs) -> Result<()> {
             Brokers::on_loopback(&program, 1, args.workers, |brokers| {
                 let dunlin = dunlin::Dunlin::new(brokers)?;
                 measure(&dunlin, args.messages)?;
-                crowd::measure(&dunlin, args.readers)
+                many_readers::measure(&dunlin, args.readers)
             })?;
         } else if let Some(kafka) = kafka::start(*part == Part::KafkaSynced) {
             measure(&kafka, args.messages)?;

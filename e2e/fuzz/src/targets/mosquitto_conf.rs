@@ -7,7 +7,7 @@ use std::path::Path;
 
 use broker_config::{Config, RawConfig};
 use broker_mosquitto::{
-    Fault, Faults, Named, Options, PolicyTexts, Source, policy_records, translate,
+    ConfError, ConfErrors, ConfSource, NamedText, Options, PolicyTexts, policy_records, translate,
 };
 use broker_policy::Policy;
 
@@ -106,7 +106,7 @@ struct Files<'a> {
     included: &'a str,
 }
 
-impl Source for Files<'_> {
+impl ConfSource for Files<'_> {
     fn read(&mut self, path: &str) -> Result<String, String> {
         match path {
             MAIN => Ok(self.main.to_owned()),
@@ -170,14 +170,14 @@ fn configuration(main: &str, included: &str) {
 
 /// A fault names a file, and a line that the file has; but for values that are well by themselves
 /// and do not go together.
-fn placed(fault: &Fault, main: &str, included: &str) {
+fn placed(fault: &ConfError, main: &str, included: &str) {
     let shown = fault.to_string();
     let Some((file, rest)) = shown.split_once(':') else { panic!("{shown:?} names no file") };
     match rest.split_once(':').and_then(|(line, _)| line.parse().ok()) {
         Some(line) => stands_there(file, line, main, included, &shown),
-        None => assert!(matches!(fault, Fault::Unreadable { at: None, .. }), "{shown:?}"),
+        None => assert!(matches!(fault, ConfError::Unreadable { at: None, .. }), "{shown:?}"),
     }
-    if let Fault::Unknown { at, name, .. } = fault {
+    if let ConfError::Unknown { at, name, .. } = fault {
         let text = if &*at.file == MAIN { main } else { included };
         let line = text.split('\n').nth(at.line as usize - 1).unwrap_or_default();
         assert!(line.contains(name.as_str()), "{shown:?}: the line is {line:?}");
@@ -196,8 +196,8 @@ fn stands_there(file: &str, line: u32, main: &str, included: &str, shown: &str) 
 
 fn policy(passwords: &str, acl: &str) {
     let texts = PolicyTexts {
-        password_file: Some(Named { path: "p", text: passwords }),
-        acl_file: Some(Named { path: "a", text: acl }),
+        password_file: Some(NamedText { path: "p", text: passwords }),
+        acl_file: Some(NamedText { path: "a", text: acl }),
         admits_anonymous: true,
         ..PolicyTexts::default()
     };
@@ -205,7 +205,7 @@ fn policy(passwords: &str, acl: &str) {
         Ok(read) => {
             assert!(Policy::from_records(read.records).is_ok(), "the files make no policy");
         }
-        Err(Faults(faults)) => {
+        Err(ConfErrors(faults)) => {
             assert!(!faults.is_empty());
             for fault in faults {
                 let shown = fault.to_string();

@@ -9,8 +9,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use broker_sql::{
-    Context, MESSAGE_BYTES_MAX, MESSAGE_STEPS_MAX, Message, Properties, Query, Reading, Template,
-    function_names,
+    Context, MESSAGE_BYTES_MAX, MESSAGE_STEPS_MAX, Message, Properties, Query, SharedInput,
+    Template, function_names,
 };
 use rustix::time::{ClockId, clock_gettime};
 
@@ -176,13 +176,13 @@ fn check(input: &[u8]) {
     let message = Message { topic: "t", payload: &payload, properties, ..Message::default() };
     let Ok(template) = Template::parse(r#"{"row": ${.}, "text": "${.}"}"#) else { return };
     let run = || {
-        let reading = Arc::new(Reading::new(payload.len(), readers));
+        let reading = Arc::new(SharedInput::new(payload.len(), readers));
         let rows = query.run_among(&reading, &message, &Context::default()).unwrap_or_default();
         Vec::from_iter(rows.iter().filter_map(|row| template.render(row).ok()))
     };
     let mut time = Duration::ZERO;
     let ((), taken) = measure(|| time = cpu_time(run));
-    let reading = Reading::new(payload.len(), readers);
+    let reading = SharedInput::new(payload.len(), readers);
     // Each of the rules may take as much as this one, but they parse the payload once.
     let least = (3 << 19) + 4 * payload.len();
     let own = ((MESSAGE_BYTES_MAX - reading.bytes_max()) / readers).max(least);

@@ -11,7 +11,7 @@ use broker_config::{
     Compatibility, ProtobufSchema, SchemaSpec, SchemaText, SchemaVersion, SparkplugSchema,
 };
 use broker_schema::{Schema, Schemas};
-use broker_sql::{Codecs, Coding, MESSAGE_BYTES_MAX, Meter};
+use broker_sql::{CodecCall, Codecs, MESSAGE_BYTES_MAX, Meter};
 
 use super::{Target, bytes};
 use crate::allocation::measure;
@@ -192,7 +192,7 @@ impl Format {
 
 fn agree(schemas: &Schemas, topic: &str, payload: &[u8]) {
     let meter = Meter::for_gate(payload.len());
-    let coding = Coding { schema: "s", message: None, topic, meter: &meter };
+    let coding = CodecCall { schema: "s", message: None, topic, meter: &meter };
     let schema = &schemas.all()[0];
     let ((checked, decoded), taken) =
         measure(|| (schema.check(topic, payload), Codecs::decode(schemas, &coding, payload)));

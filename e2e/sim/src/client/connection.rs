@@ -13,7 +13,7 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 use tokio::sync::mpsc;
 
-use super::hasty::HASTY;
+use super::connect_race::HASTY;
 use super::packet::Incoming;
 use crate::cluster::Cluster;
 use crate::environment::{now, sleep, sleep_until, spawn};

@@ -1,37 +1,37 @@
 //! Models of MQTT clients and their state, over simulated connections to any node.
 
-mod absence;
+mod connect_race;
 mod connection;
-mod device;
-mod hasty;
-mod leaver;
-mod listener;
+mod expired_session;
+mod live_subscriber;
+mod offline_time;
 mod packet;
 pub(crate) mod presence;
 mod probe;
 mod publisher;
-mod reader;
-mod replayer;
-mod sleeper;
+mod retained_reader;
+mod retained_watcher;
+mod revoked_subscriber;
+mod schema_device;
+mod stream_reader;
 mod subscriber;
-mod wanderer;
-mod watcher;
+mod takeover;
 
-pub(crate) use connection::{FOREVER_SECONDS, Numbers};
-pub(crate) use device::{inspect, report};
 #[cfg(test)]
-pub(crate) use hasty::Hasty;
-pub(crate) use hasty::hurry;
-pub(crate) use leaver::leave;
-pub(crate) use listener::listen;
+pub(crate) use connect_race::RacingClient;
+pub(crate) use connect_race::hurry;
+pub(crate) use connection::{FOREVER_SECONDS, Numbers};
+pub(crate) use expired_session::leave;
+pub(crate) use live_subscriber::listen;
 pub(crate) use probe::probe;
 pub(crate) use publisher::{PublisherPlan, Topic, publish};
-pub(crate) use reader::read_retained;
-pub(crate) use replayer::Replayer;
-pub(crate) use sleeper::oversleep;
+pub(crate) use retained_reader::read_retained;
+pub(crate) use retained_watcher::watch;
+pub(crate) use revoked_subscriber::oversleep;
+pub(crate) use schema_device::{inspect, report};
+pub(crate) use stream_reader::Replayer;
 pub(crate) use subscriber::{SubscriberPlan, subscribe};
-pub(crate) use wanderer::wander;
-pub(crate) use watcher::watch;
+pub(crate) use takeover::wander;
 
 use std::sync::Arc;
 

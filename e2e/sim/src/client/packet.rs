@@ -1,7 +1,7 @@
 //! Owned representations of the packets that clients receive.
 
 use mqtt_client::{Ack, Packet, PacketId, QoS};
-use test_kit::replays::Place;
+use test_kit::stream_checker::StreamPosition;
 
 use super::message_of;
 use crate::event::MessageId;
@@ -22,7 +22,7 @@ pub(super) enum Incoming {
     /// A PUBLISH from a stream.
     Streamed {
         message: MessageId,
-        place: Place,
+        place: StreamPosition,
         qos: QoS,
         packet_id: Option<PacketId>,
     },
@@ -44,7 +44,7 @@ impl Incoming {
             Packet::Publish(publish) => {
                 let message = message_of(publish.topic, publish.payload);
                 let (qos, packet_id) = (publish.qos, publish.packet_id);
-                match Place::of(publish.properties.user_properties.iter()) {
+                match StreamPosition::of(publish.properties.user_properties.iter()) {
                     Some(place) => Self::Streamed { message, place, qos, packet_id },
                     None => Self::Publish { message, qos, is_retained: publish.retain, packet_id },
                 }

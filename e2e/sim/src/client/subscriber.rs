@@ -6,12 +6,12 @@ use std::time::Duration;
 use broker_core::types::QoS;
 use mqtt_client::{Ack, AckKind, Inbox};
 
-use super::absence::Absence;
 use super::connection::{Connection, FOREVER_SECONDS, Identity, Numbers};
+use super::offline_time::OfflineTime;
 use super::packet::Incoming;
 use crate::cluster::Cluster;
 use crate::environment::{elapsed, sleep};
-use crate::event::{Client, Due, Event};
+use crate::event::{Client, Event, ExpectedSession};
 use crate::random::Random;
 
 /// Between two looks of a client that is away for long.
@@ -41,7 +41,7 @@ struct Subscriber {
     random: Random,
     is_subscribed: bool,
     had_session: bool,
-    absence: Option<Absence>,
+    absence: Option<OfflineTime>,
     inbox: Inbox,
 }
 
@@ -88,7 +88,7 @@ impl Subscriber {
             connection.subscribe(self.plan.prefixes, self.plan.qos);
         }
         self.serve(&mut connection).await;
-        self.absence = Some(Absence::begin(&self.cluster, connection.node));
+        self.absence = Some(OfflineTime::begin(&self.cluster, connection.node));
     }
 
     async fn serve(&mut self, connection: &mut Connection) {
@@ -120,7 +120,7 @@ impl Subscriber {
         let Some(absence) = self.absence.take().filter(|_| self.expires()) else { return };
         let (client, expiry) = (&self.plan.client, self.plan.expiry_seconds);
         let due = absence.end(&self.cluster, client, expiry, session_present);
-        self.is_subscribed &= due == Due::Kept;
+        self.is_subscribed &= due == ExpectedSession::Kept;
     }
 
     async fn stay_away(&mut self) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_core::types::NodeId;
 
 use super::Invariant;
-use crate::count::{Count, Tally};
+use crate::counters::{Count, Tally};
 use crate::environment::elapsed;
 use crate::event::{Client, Event, MessageId};
 use crate::network::Network;

@@ -2,6 +2,7 @@
 
 mod acknowledged_is_delivered;
 mod acknowledgement_order;
+mod acl_removal;
 mod denied_is_not_delivered;
 mod durable_session_stays;
 mod last_value;
@@ -11,13 +12,12 @@ mod one_leader;
 mod order;
 mod qos2_once;
 mod refused_is_not_delivered;
-mod removed_right_ends;
 mod retained_is_committed;
 mod session_expiry;
 mod streams;
 mod wills;
 
-use crate::count::Tally;
+use crate::counters::Tally;
 use crate::event::Event;
 use crate::network::Network;
 use crate::oracle::Oracle;
@@ -65,7 +65,7 @@ pub(crate) fn all(network: &Network, tally: &Tally) -> Vec<Box<dyn Invariant>> {
         Box::new(last_value::LastValue::new(network.clone(), tally.clone())),
         Box::new(denied_is_not_delivered::DeniedIsNotDelivered::default()),
         Box::new(refused_is_not_delivered::RefusedIsNotDelivered::new(tally.clone())),
-        Box::new(removed_right_ends::RemovedRightEnds::default()),
+        Box::new(acl_removal::AclRemoval::default()),
         Box::new(acknowledged_is_delivered::AcknowledgedIsDelivered),
         Box::new(retained_is_committed::RetainedIsCommitted),
         Box::new(streams::Streams::new(tally.clone())),

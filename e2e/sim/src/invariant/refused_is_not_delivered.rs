@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Invariant;
-use crate::count::{Count, Tally};
+use crate::counters::{Count, Tally};
 use crate::event::{Event, MessageId};
 use crate::schemas::{CHANGING, STEADY, STEADY_DIVISOR};
 

@@ -2,7 +2,7 @@
 //! skew. Spec: MQTT 5.0 section 3.1.2.11.2.
 
 use super::Invariant;
-use crate::event::{Due, Event};
+use crate::event::{Event, ExpectedSession};
 
 /// Remembers nothing: the clients know how long they were away.
 #[derive(Debug)]
@@ -17,8 +17,12 @@ impl Invariant for SessionExpiry {
         let Event::Returned { client, away, due, session_present } = event else { return Ok(()) };
         let away = away.as_secs_f64();
         match (due, session_present) {
-            (Due::Kept, false) => Err(format!("{client} has no session after {away:.1} s")),
-            (Due::Over, true) => Err(format!("{client} still has its session after {away:.1} s")),
+            (ExpectedSession::Kept, false) => {
+                Err(format!("{client} has no session after {away:.1} s"))
+            }
+            (ExpectedSession::Over, true) => {
+                Err(format!("{client} still has its session after {away:.1} s"))
+            }
             _ => Ok(()),
         }
     }

@@ -1,20 +1,20 @@
 //! Invariant: each stream reader receives every acknowledged message once, in the same order, or is
-//! told how many it missed. The chaos test shares these checks, in `test_kit::replays`.
+//! told how many it missed. The chaos test shares these checks, in `test_kit::stream_checker`.
 
 use std::collections::BTreeSet;
 
 use broker_core::types::QoS;
-use test_kit::replays::{Numbered, Replays};
+use test_kit::stream_checker::{Numbered, StreamChecker};
 
 use super::Invariant;
-use crate::count::{Count, Tally};
+use crate::counters::{Count, Tally};
 use crate::event::{Event, MessageId};
 use crate::streams::PREFIXES;
 
 pub(super) struct Streams {
     tally: Tally,
     /// From the first reader on, which begins before any publisher.
-    replays: Option<Replays>,
+    replays: Option<StreamChecker>,
     qos2: BTreeSet<MessageId>,
 }
 

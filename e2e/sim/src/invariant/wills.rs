@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Invariant;
-use crate::count::{Count, Tally};
+use crate::counters::{Count, Tally};
 use crate::event::{Client, Event, MessageId};
 use crate::oracle::Oracle;
 

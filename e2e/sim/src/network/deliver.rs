@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_cluster::{AnswerSink, FrameKind, LinkEvent, PeerHandler, Replier};
+use broker_cluster::{FrameKind, LinkEvent, PeerHandler, Replier, ResponseSink};
 use broker_core::types::NodeId;
 use bytes::Bytes;
 use openraft::AsyncRuntime;
@@ -10,7 +10,7 @@ use openraft_rt_sim::SimRuntime;
 
 use super::link::{End, Frame};
 use super::{DELAY, Network, State};
-use crate::count::Count;
+use crate::counters::Count;
 use crate::environment::{elapsed, now, spawn};
 
 /// Takes answers to the link that their requests came on.
@@ -19,7 +19,7 @@ struct Answers {
     serial: u64,
 }
 
-impl AnswerSink for Answers {
+impl ResponseSink for Answers {
     fn answer(&self, call: u64, answer: Result<&[u8], &str>) {
         let answer = answer.map(Bytes::copy_from_slice).map_err(str::to_owned);
         self.network.push(self.serial, End::Acceptor, Frame::Answer { call, answer });

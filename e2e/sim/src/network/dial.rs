@@ -7,7 +7,7 @@ use broker_core::types::NodeId;
 
 use super::link::{End, Link};
 use super::{DELAY_TROUBLE_MILLIS, Network, State};
-use crate::count::Count;
+use crate::counters::Count;
 use crate::environment::{elapsed, sleep};
 
 /// How often the links are looked after.

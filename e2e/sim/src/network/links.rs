@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::Network;
 use super::link::{Answer, End, Frame};
-use crate::life::Life;
+use crate::process_state::ProcessState;
 
 /// The links of one process of a node. A clone has the same ones; when the process is over it has
 /// none.
@@ -19,7 +19,7 @@ pub(crate) struct SimLinks {
     pub(super) network: Network,
     pub(super) node: NodeId,
     pub(super) name: Arc<str>,
-    pub(super) life: Life,
+    pub(super) life: ProcessState,
 }
 
 impl SimLinks {

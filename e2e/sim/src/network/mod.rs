@@ -17,10 +17,10 @@ use std::time::Duration;
 use broker_cluster::PeerHandler;
 use broker_core::types::NodeId;
 
-use crate::count::Tally;
+use crate::counters::Tally;
 use crate::digest::Digest;
 use crate::environment::elapsed;
-use crate::life::Life;
+use crate::process_state::ProcessState;
 use crate::random::Random;
 use link::Link;
 pub(crate) use links::SimLinks;
@@ -59,7 +59,7 @@ struct State {
 
 /// A node's place in the network.
 struct Port {
-    life: Life,
+    life: ProcessState,
     name: Arc<str>,
     handlers: Handlers,
     /// Whether it dials and accepts.
@@ -90,7 +90,7 @@ impl Network {
     }
 
     /// A place for a process of a node; it has no links before [`Network::open`].
-    pub(crate) fn join(&self, node: NodeId, name: &str, life: &Life) -> SimLinks {
+    pub(crate) fn join(&self, node: NodeId, name: &str, life: &ProcessState) -> SimLinks {
         let name: Arc<str> = name.into();
         self.with(|state| {
             let (life, name) = (life.clone(), Arc::clone(&name));

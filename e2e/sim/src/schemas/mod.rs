@@ -1,7 +1,7 @@
 //! The schema workload, with messages on every ingress path. One schema is permanent and diverts
 //! invalid messages. The other is added, changed and removed, and rejects them.
 
-mod gate;
+mod validation;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,13 +10,13 @@ use std::time::Duration;
 use broker_cluster::feeds::Feeds;
 use broker_core::cluster_state::Feature;
 use broker_core::codec::packet::{Publish, PublishProperties};
-use broker_core::feed::{Accepted, Publication, Stamp};
+use broker_core::feed::{Publication, PublishOutcome, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
 use broker_policy::records::{Opaque, Owner};
 use broker_policy::{Edit, Record, RecordKey};
 
-pub(crate) use gate::gate_of;
+pub(crate) use validation::gate_of;
 
 use crate::client::{Numbers, inspect, report};
 use crate::cluster::Cluster;
@@ -27,7 +27,7 @@ use crate::liveness::within;
 use crate::node::Node;
 use crate::policy::commit;
 use crate::random::Random;
-use gate::Schema;
+use validation::Schema;
 
 /// Begins the three topics below.
 pub(crate) const PREFIX: &str = "checked/";
@@ -114,7 +114,7 @@ pub(crate) fn entry_of(node: &Node, clock: SimClock) -> Feeds<Simulated> {
     let policy = node.meta.policy();
     let gates = Arc::new(move || {
         let gate = gate_of(&policy.borrow().policy);
-        Ok(gate.map(|mut gate| -> broker_cluster::feeds::Judge {
+        Ok(gate.map(|mut gate| -> broker_cluster::feeds::Validator {
             Box::new(move |it, _| gate.decide(it))
         }))
     });
@@ -192,7 +192,7 @@ async fn republish(cluster: Cluster, ledger: Ledger, mut random: Random) {
             () = node.life.ended() => continue,
             answers = entry.publish([&publication]) => answers,
         };
-        if let Ok([Accepted::Yes | Accepted::Marked(_)]) = answers.as_deref() {
+        if let Ok([PublishOutcome::Yes | PublishOutcome::Marked(_)]) = answers.as_deref() {
             ledger.acknowledged(&offered);
         }
     }

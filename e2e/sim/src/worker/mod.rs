@@ -1,6 +1,6 @@
 //! A simulated worker: the production engine behind simulated sockets.
 
-mod pass;
+mod flush;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_cluster::WallClock;
 use broker_cluster::threads::{InterestUpdateId, ToHub, ToWorker, WorkerHandle, WorkerId};
-use broker_core::engine::{ConnectionOrigin, DelayedLimits, Engine, EngineConfig, Intake};
+use broker_core::engine::{ConnectionOrigin, DelayedLimits, Engine, EngineConfig, ReadState};
 use broker_core::retained::RetainedSource;
 use broker_core::state::{DelayLimits, ReplicatedState};
 use broker_core::types::{Claim, ClientId, ConnectionId, Millis, NodeId};
@@ -17,10 +17,10 @@ use bytes::Bytes;
 use openraft_rt_sim::SimInstant;
 use tokio::sync::mpsc;
 
-use crate::count::Count;
+use crate::counters::Count;
 use crate::environment::{SimClock, now as instant, sleep, spawn};
 use crate::history::History;
-use crate::life::Life;
+use crate::process_state::ProcessState;
 use crate::random::Random;
 use crate::schemas::gate_of;
 
@@ -62,7 +62,7 @@ pub(crate) enum FromClient {
 pub(crate) struct WorkerParts {
     pub(crate) node: NodeId,
     pub(crate) worker: WorkerId,
-    pub(crate) life: Life,
+    pub(crate) life: ProcessState,
     pub(crate) clock: SimClock,
     pub(crate) random: Random,
     pub(crate) history: History,
@@ -272,7 +272,7 @@ impl Worker {
         let Some(socket) = self.sockets.get_mut(&id) else { return };
         if socket.is_paused {
             socket.waiting.extend_from_slice(bytes);
-        } else if self.engine.receive(now, id, bytes) == Intake::Paused {
+        } else if self.engine.receive(now, id, bytes) == ReadState::Paused {
             socket.is_paused = true;
         }
     }

@@ -2,11 +2,11 @@
 //! breaks.
 
 mod link;
-mod mortal;
 mod publisher;
-mod replayer;
+mod stream_reader;
 mod subscriber;
-mod wanderer;
+mod takeover;
+mod will_device;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mqtt_bench::target::Login;
-use test_kit::replays::Role;
+use test_kit::stream_checker::Role;
 
 use super::history::{Event, History};
 use super::random::Random;
 use link::Link;
-use replayer::Replayer;
+use stream_reader::Replayer;
 
 /// Publishers; each has a flow of QoS 1 and one of QoS 2.
 const PUBLISHERS: u32 = 3;
@@ -109,13 +109,13 @@ impl Clients {
         }
         for number in 0..WANDERERS {
             let (shared, random) = (Arc::clone(shared), purpose(seed, 300 + number));
-            clients.spawn(move || wanderer::run(&shared, random, number))?;
+            clients.spawn(move || takeover::run(&shared, random, number))?;
         }
         for (number, role) in Role::CAST.into_iter().enumerate() {
             clients.replay(seed, role, number, None)?;
         }
         let (shared, random) = (Arc::clone(shared), purpose(seed, 500));
-        clients.spawn(move || mortal::run(&shared, random))?;
+        clients.spawn(move || will_device::run(&shared, random))?;
         Ok(clients)
     }
 

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use mqtt_bench::stamp::Stamp;
+use mqtt_bench::payload_header::Stamp;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Ack, Error, InFlightMessages, Message, Outcome, Packet, PacketId, QoS, request};
 

@@ -4,7 +4,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use mqtt_bench::stamp::Stamp;
+use mqtt_bench::payload_header::Stamp;
 use mqtt_client::ProtocolVersion::V5;
 use mqtt_client::{Ack, Error, Inbox, Packet, PacketId, QoS, ReasonCode, request};
 

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 
 use super::check;
-use crate::rumqttc_checks::{People, telemetry};
+use crate::rumqttc_checks::{Users, telemetry};
 use crate::rumqttc_client::{Options, Version};
 
 #[test]
@@ -59,7 +59,7 @@ fn a_client_with_any_identifier_is_found_and_disconnected() -> Result<()> {
 #[test]
 fn durable_sessions_are_listed_once_with_their_queues_connected_or_not() -> Result<()> {
     check(async |ctl, up| {
-        let (people, mut clients) = (People::of(up)?, Vec::new());
+        let (people, mut clients) = (Users::of(up)?, Vec::new());
         for (broker, id) in ["kept-a", "kept-b", "kept-c"].into_iter().enumerate() {
             let options = Options { keeps_session: true, ..people.options(Version::V5, id) };
             let mut client = people.control_room_with(broker, options).await?;

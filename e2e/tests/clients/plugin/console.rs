@@ -1,9 +1,9 @@
 //! Tests `console` and `trace`, and the console in local mode.
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::browser::Browser;
+use e2e::console_client::Browser;
 use e2e::local::LocalUp;
-use e2e::program::eventually;
+use e2e::subprocess::eventually;
 use serde_json::Value;
 use test_kit::DEADLINE;
 

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
-use e2e::program::run;
+use e2e::subprocess::run;
 
 use super::check;
 use crate::cluster::{binaries, secret_entry};

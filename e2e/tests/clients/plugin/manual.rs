@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::program::run;
+use e2e::subprocess::run;
 
 use super::Ctl;
 use crate::cluster::{binaries, quickstart, ready_in, root};

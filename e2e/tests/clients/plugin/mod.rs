@@ -8,7 +8,7 @@ mod extensions;
 mod inspect;
 mod manual;
 mod operate;
-mod person;
+mod personal_data;
 mod rebalance;
 mod revoke;
 mod roles;
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use e2e::local::LocalUp;
-use e2e::program::eventually;
+use e2e::subprocess::eventually;
 use serde_json::Value;
 use test_kit::Process;
 

@@ -8,7 +8,7 @@ use e2e::local::LocalUp;
 use super::Ctl;
 use crate::cluster::{binaries, quickstart, wait_until_ready};
 use crate::restart::{is_stored, store};
-use crate::rumqttc_checks::People;
+use crate::rumqttc_checks::Users;
 
 const MORE: &str = "
 {apiVersion: mqtt.dunlin.io/v1alpha1, kind: MqttBackup, metadata: {name: nightly},
@@ -64,7 +64,7 @@ fn a_cluster_is_drained_saved_and_restored_with_its_credentials() -> Result<()> 
         let (up, ctl) = start(&operator, &manifests, "first")?;
         wait_until_ready(&up)?;
         drain(&ctl).await?;
-        let people = People::of(&up)?;
+        let people = Users::of(&up)?;
         store(&people).await?;
         std::fs::write(manifests.join("more.yaml"), MORE)?;
         std::fs::write(manifests.join("valves.yaml"), VALVES)?;

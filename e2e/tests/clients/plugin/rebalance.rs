@@ -4,9 +4,9 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
-use e2e::crowd::Crowd;
-use e2e::exchange::{Exchange, Way};
+use e2e::idle_clients::IdleClients;
 use e2e::local::LocalUp;
+use e2e::qos2_traffic::{Endpoint, Exchange};
 use e2e::tunnel::Credentials;
 use tokio::sync::watch;
 
@@ -25,7 +25,7 @@ impl Service {
 }
 
 /// Messages of QoS 2 between two durable sessions, and then 90 idle clients.
-async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, Crowd)> {
+async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, IdleClients)> {
     let ca = secret_entry(up, "fleet-ca-bundle", "ca.crt")?;
     let entry = |key| secret_entry(up, "control-room-mqtt", key);
     let certificate = Some((entry("tls.crt")?, entry("tls.key")?));
@@ -35,7 +35,12 @@ async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, Crowd)> {
         let service = service.clone();
         move |_: usize| {
             let (credentials, login) = (credentials.clone(), login.clone());
-            Ok(Way { address: service.pick(), server_name: "localhost".into(), credentials, login })
+            Ok(Endpoint {
+                address: service.pick(),
+                server_name: "localhost".into(),
+                credentials,
+                login,
+            })
         }
     };
     let pump = ways(Credentials { ca, certificate: None }, Some(("pump-17".into(), password)));
@@ -43,11 +48,11 @@ async fn clients(up: &LocalUp, service: &Service) -> Result<(Exchange, Crowd)> {
     let exchange = Exchange::start(ways(room.clone(), None), pump, pause).await?;
     exchange.flowing(WITHIN).await?;
     let service = service.clone();
-    Ok((exchange, Crowd::start(90, "localhost", &room, move || service.pick())?))
+    Ok((exchange, IdleClients::start(90, "localhost", &room, move || service.pick())?))
 }
 
 /// Waits until the operator has said so often that the load is even, and all clients are there.
-async fn evens_out(up: &LocalUp, ctl: &Ctl, crowd: &Crowd, times: usize) -> Result<()> {
+async fn evens_out(up: &LocalUp, ctl: &Ctl, crowd: &IdleClients, times: usize) -> Result<()> {
     up.until("the operator evens the load", WITHIN * 3, async || {
         ensure!(
             up.printed().matches("the load is balanced").count() >= times,

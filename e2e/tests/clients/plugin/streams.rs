@@ -1,7 +1,7 @@
 //! Tests the `stream` commands and MqttStream with real brokers.
 
 use anyhow::{Result, ensure};
-use e2e::archives::manifest;
+use e2e::backup_manifests::manifest;
 use serde_json::json;
 
 use super::{Ctl, check};

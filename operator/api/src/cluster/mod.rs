@@ -1,11 +1,11 @@
 //! Field types of an [`MqttCluster`](crate::latest::MqttCluster). Pure.
 
 pub mod authentication;
+mod bootstrap;
 mod console;
 mod discovery;
 mod durability;
 mod enrolment;
-mod founded_from;
 mod limits;
 mod listener;
 mod monitoring;
@@ -19,11 +19,11 @@ mod status;
 mod tls;
 mod workload;
 
+pub use bootstrap::{BackupSource, FoundedFrom};
 pub use console::{ConsoleProtocol, ConsoleRoles};
 pub use discovery::Discovery;
 pub use durability::{Durability, DurabilityRule};
 pub use enrolment::{Enrolment, EnrolmentLimits};
-pub use founded_from::{BackupSource, FoundedFrom};
 pub use limits::{PartitionPolicy, Retained, Sessions};
 pub use listener::{
     AuthenticationMethod, ClientCertificates, ListenerLimits, ListenerService, Protocol,

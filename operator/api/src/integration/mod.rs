@@ -1,7 +1,7 @@
 //! The integration resources: sinks, rules and bridges. Pure.
 
-mod any;
 pub mod bridge;
+mod legacy;
 pub mod rule;
 pub mod sink;
 
@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::schema;
-pub use any::Integration;
+pub use legacy::Integration;
 
 /// Cluster-wide queue limits.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, Default, PartialEq)]

@@ -6,10 +6,10 @@ use operator_api::backup::{ArchiveReport, RUN_ANNOTATION};
 use operator_api::cluster::FoundedFrom;
 use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus, MqttUser};
 
-use super::founding::{Step, next_step};
-use super::job::{JobRequest, Progress, Work, build, progress};
+use super::job::{JobKind, JobRequest, Progress, build, progress};
+use super::restore::{Step, next_step};
 use super::status::{advance, finish, is_failing, obstacle, running};
-use super::{At, Handover, Identities, Reason, Series};
+use super::{ArchiveSelector, Identities, IdentityImport, Reason, Series};
 use crate::cluster::fixture::{cluster, validated};
 use crate::user::SecretData;
 
@@ -87,7 +87,7 @@ fn encrypted_and_plain_archives_are_one_series() {
     let (listing, series) =
         (listing.map(|end| format!("iot_fleet_nightly_2026030{end}")), Series::of(&backup("")));
     assert_eq!(series.expired(&listing, 1), [&listing[0]]);
-    for at in [At::Latest, At::parse(Some(&listing[1])).unwrap()] {
+    for at in [ArchiveSelector::Latest, ArchiveSelector::parse(Some(&listing[1])).unwrap()] {
         assert_eq!(series.pick(&listing, &at).unwrap(), listing[1]);
     }
 }
@@ -155,7 +155,8 @@ fn retention_removes_only_the_old_archives_of_its_own_series() {
 #[test]
 fn an_archive_is_chosen_as_the_latest_by_name_or_by_time() {
     let (series, listing) = (Series::of(&backup("")), listing());
-    let pick = |text: &str| At::parse(Some(text)).and_then(|at| series.pick(&listing, &at));
+    let pick =
+        |text: &str| ArchiveSelector::parse(Some(text)).and_then(|at| series.pick(&listing, &at));
     assert_eq!(pick("latest").unwrap(), listing[0]);
     assert_eq!(pick("2026-03-02T03:00:00Z").unwrap(), listing[0]);
     assert_eq!(pick("2026-03-02T03:30:00+01:00").unwrap(), listing[1]);
@@ -164,7 +165,13 @@ fn an_archive_is_chosen_as_the_latest_by_name_or_by_time() {
         assert!(pick(missing).unwrap_err().message.contains(&listing[1]));
     }
     assert_eq!(pick("yesterday").unwrap_err().reason, Reason::InvalidSource);
-    assert!(series.pick(&listing[4..], &At::Latest).unwrap_err().message.contains("lab/fleet"));
+    assert!(
+        series
+            .pick(&listing[4..], &ArchiveSelector::Latest)
+            .unwrap_err()
+            .message
+            .contains("lab/fleet")
+    );
 }
 
 #[test]
@@ -199,7 +206,8 @@ fn an_archived_user_has_a_stand_in_until_it_is_claimed_dropped_or_a_day_has_pass
     let secrets = users.iter().map(|user| (user, SecretData::new()));
     let identities =
         Identities::collect(String::new(), "", [("key".into(), vec![1])].into(), secrets);
-    let fetched = Handover { source: None, archive: "x".into(), identities, restored_at: None };
+    let fetched =
+        IdentityImport { source: None, archive: "x".into(), identities, restored_at: None };
     let (restored, new) =
         (validated("{version: 0.1.0, foundedFrom: Backup}"), validated("version: 0.1.0"));
     let open = fetched.settled(&restored, users[..1].iter(), at("01T00:00")).unwrap();
@@ -222,7 +230,7 @@ fn retained_volumes_and_founded_clusters_are_never_restored_over() {
     assert!(matches!(next_step(&from, &new, None, false), Step::Fetch(_)));
     assert_eq!(next_step(&from, &new, None, true), Step::Nothing);
     assert_eq!(next_step(&from, &founded, None, false), Step::Nothing);
-    let other = Handover {
+    let other = IdentityImport {
         source: None,
         archive: "a".into(),
         identities: Identities::default(),
@@ -263,7 +271,7 @@ fn the_job_of_an_encrypted_backup_has_an_argument_that_an_older_image_refuses() 
             cluster: &validated("{version: 0.1.0}"),
             owner: yaml("{apiVersion: v1, kind: MqttBackup, name: daily, uid: u}"),
             name: "daily-1".into(),
-            work: Work::BackUp { parts: 1 },
+            work: JobKind::BackUp { parts: 1 },
             spec: &yaml(&format!("{{{place}{more}}}")),
             image: "operator",
             order: String::new(),

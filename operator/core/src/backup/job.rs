@@ -59,7 +59,7 @@ pub fn account_name(cluster: &str) -> String {
 
 /// The task of a Job. Each Job gets only the access that its task requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Work {
+pub enum JobKind {
     /// Writes an archive.
     BackUp {
         /// The number of Secrets with the identities.
@@ -81,7 +81,7 @@ pub struct JobRequest<'a> {
     /// The Job's name.
     pub name: String,
     /// The Job's task.
-    pub work: Work,
+    pub work: JobKind,
     /// The destination and encryption keys of the archives.
     pub spec: &'a MqttBackupSpec,
     /// The operator's image.
@@ -93,7 +93,7 @@ pub struct JobRequest<'a> {
 impl JobRequest<'_> {
     /// The pod's ServiceAccount; `None` for the namespace's default.
     fn service_account(&self) -> Option<String> {
-        let own = (self.work == Work::Fetch).then(|| account_name(&self.cluster.name));
+        let own = (self.work == JobKind::Fetch).then(|| account_name(&self.cluster.name));
         self.spec.destination.service_account().map(str::to_owned).or(own)
     }
 }
@@ -144,7 +144,7 @@ pub fn owned(namespace: &str, name: &str, cluster: &str, owner: &OwnerReference)
 #[must_use]
 pub fn build(request: &JobRequest<'_>) -> Job {
     let JobRequest { cluster, work, .. } = *request;
-    let is_backup = matches!(work, Work::BackUp { .. });
+    let is_backup = matches!(work, JobKind::BackUp { .. });
     let volumes = volumes(request);
     let mounts = volumes.iter().filter_map(|volume| volume["name"].as_str()).map(|name| {
         json!({"name": name, "mountPath": format!("{MOUNTS}/{name}"), "readOnly": !is_backup})
@@ -173,7 +173,7 @@ pub fn build(request: &JobRequest<'_>) -> Job {
     let pod = json!({
         "restartPolicy": "Never",
         "serviceAccountName": request.service_account(),
-        "automountServiceAccountToken": work == Work::Fetch,
+        "automountServiceAccountToken": work == JobKind::Fetch,
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": 1,
         "imagePullSecrets": pull_secrets,
@@ -212,11 +212,11 @@ fn volumes(request: &JobRequest<'_>) -> Vec<Value> {
     if let Some(keys) = keys {
         volumes.push(secrets(KEYS_MOUNT, vec![json!({"name": keys.name, "optional": true})]));
     }
-    if request.work != Work::Fetch {
+    if request.work != JobKind::Fetch {
         let secret = json!({"name": request.cluster.names.admin_secret()});
         volumes.push(secrets(ADMIN_MOUNT, vec![secret]));
     }
-    if let Work::BackUp { parts } = request.work {
+    if let JobKind::BackUp { parts } = request.work {
         let part = |part| {
             let item = json!({"key": PART_ENTRY, "path": format!("{part:03}")});
             json!({"name": identities_secret(&request.owner.name, part), "items": [item]})

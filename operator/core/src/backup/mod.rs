@@ -1,22 +1,22 @@
 //! Backup and restore logic, shared by Kubernetes and local mode. Pure.
 //!
-//! [`status`] schedules backups. [`Series`] names, selects and expires archives. [`founding`] plans
+//! [`status`] schedules backups. [`Series`] names, selects and expires archives. [`restore`] plans
 //! the restore of a new cluster, and [`Identities`] keeps its devices' credentials valid. [`job`]
 //! builds the Kubernetes objects that do the work.
 
+mod archives;
 mod failure;
-pub mod founding;
-mod handover;
 mod identities;
+mod identity_import;
 pub mod job;
-mod series;
+pub mod restore;
 pub mod status;
 
 #[cfg(test)]
 mod backup_test;
 
+pub use archives::{ArchiveSelector, ENCRYPTED_SUFFIX, Series};
 pub use failure::{Failure, Reason};
-pub(crate) use handover::CLAIM_WITHIN;
-pub use handover::{Claims, Handover};
 pub use identities::Identities;
-pub use series::{At, ENCRYPTED_SUFFIX, Series};
+pub(crate) use identity_import::CLAIM_WITHIN;
+pub use identity_import::{Claims, IdentityImport};

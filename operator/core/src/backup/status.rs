@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::backup::{ArchiveReport, Attempt, RUN_ANNOTATION};
 use operator_api::{MqttBackup, MqttBackupStatus, MqttClusterStatus};
 
-use super::{Failure, Handover, Reason};
+use super::{Failure, IdentityImport, Reason};
 use crate::condition::{Finding, set_conditions, stall, whole_seconds};
 use crate::policy::Problem;
 use crate::schedule::Schedule;
@@ -26,7 +26,7 @@ const RUNNING: &str = "Running";
 pub fn obstacle(
     backup: &MqttBackup,
     cluster: Option<&MqttClusterStatus>,
-    handover: Option<&Handover>,
+    handover: Option<&IdentityImport>,
 ) -> Option<Failure> {
     let name = &backup.spec.cluster_ref.name;
     let Some(cluster) = cluster else {

@@ -7,14 +7,14 @@
 //! - It stops when the moved clients do not reconnect.
 //! - The total number of moves is at most about twice the number of clients.
 //!
-//! [`Situation::decide`] runs the planner once each time a broker joins or returns. The first
+//! [`BalanceInput::decide`] runs the planner once each time a broker joins or returns. The first
 //! broker stores its checkpoint, which survives operator restarts without API server writes.
 
 mod planner;
 mod supervisor;
 
-pub use planner::{Ledger, Move, Outcome, Pace, Step, is_even};
-pub use supervisor::{Decision, Situation, spread, step_for};
+pub use planner::{Move, Outcome, Pace, RoundState, Step, is_even};
+pub use supervisor::{BalanceInput, Decision, spread, step_for};
 
 #[cfg(test)]
 mod planner_test;

@@ -35,7 +35,7 @@ pub struct Pace {
 
 /// The state carried from one round to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ledger {
+pub struct RoundState {
     /// The total client count before the last round.
     clients: u32,
     /// The highest client count before any round.
@@ -79,7 +79,7 @@ pub enum Step {
     /// The last round may still take effect.
     Wait,
     /// Store the state, then perform these moves, if any.
-    Round(Vec<Move>, Ledger),
+    Round(Vec<Move>, RoundState),
     /// Rebalancing has finished.
     End(Outcome),
 }
@@ -122,7 +122,7 @@ pub fn is_even(clients: &[u64]) -> bool {
 #[must_use]
 pub(super) fn next_step(
     clients: &[u64],
-    ledger: Option<&Ledger>,
+    ledger: Option<&RoundState>,
     pace: Pace,
     now: Timestamp,
 ) -> Step {
@@ -147,7 +147,7 @@ pub(super) fn next_step(
             let pause = RETRY_SECONDS.get(usize::from(retries)).filter(|_| pace.is_patient);
             if now.duration_since(ledger.ends_at).as_secs() < *pause.unwrap_or(&RETRY_SECONDS[0]) {
                 // Clients that leave during the backoff are not attributed to the last round.
-                let back = Ledger { round: 0, ..*ledger };
+                let back = RoundState { round: 0, ..*ledger };
                 return if back == *ledger { Step::Wait } else { Step::Round(Vec::new(), back) };
             } else if pause.is_none() {
                 return Step::End(Outcome::Stuck);
@@ -164,7 +164,7 @@ pub(super) fn next_step(
     let round: i64 = moves.iter().map(|one| i64::from(one.clients)).sum();
     let millis = |one: &Move| i64::from(one.clients) * 1_000 / i64::from(one.clients_per_second);
     let takes = SignedDuration::from_millis(moves.iter().map(millis).max().unwrap_or(0));
-    let ledger = Ledger {
+    let ledger = RoundState {
         clients: narrow(load.total),
         peak: narrow(peak),
         lack: narrow(lack),
@@ -177,7 +177,7 @@ pub(super) fn next_step(
     Step::Round(moves, ledger)
 }
 
-impl Ledger {
+impl RoundState {
     /// The step while the last round's clients are offline; `None` once enough have reconnected.
     fn await_return(&self, total: i64, now: Timestamp) -> Option<Step> {
         let late = now.duration_since(self.ends_at);

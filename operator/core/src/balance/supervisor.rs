@@ -4,13 +4,13 @@ use broker_admin_api::{BrokerStatus, MoveRequest};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::planner::{Ledger, Move, Outcome, Pace, Step, next_step};
-use crate::news::News;
+use super::planner::{Move, Outcome, Pace, RoundState, Step, next_step};
+use crate::events::StatusEvent;
 use crate::rollout::{Observed, ValidatedRollout};
 
 /// The inputs of one reconcile.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation<'a> {
+pub struct BalanceInput<'a> {
     /// The cluster's `spec.rollout`.
     pub rollout: &'a ValidatedRollout,
     /// Every broker, by ordinal.
@@ -27,21 +27,21 @@ pub struct Decision {
     /// Requests by broker name. The first stores the checkpoint: if it fails, the rest are skipped.
     pub requests: Vec<(String, MoveRequest)>,
     /// The Event to publish once the checkpoint is stored.
-    pub news: Option<News>,
+    pub news: Option<StatusEvent>,
     /// Whether the cluster should be reconciled again soon.
     pub is_under_way: bool,
 }
 
 /// The rebalancing state that the first broker stores for the operator.
 #[derive(Serialize, Deserialize)]
-struct Note {
+struct Checkpoint {
     /// Changes when a broker is added, removed, restarted, drained or partitioned.
     occasion: String,
     /// `None` once rebalancing for this `occasion` has finished.
-    ledger: Option<Ledger>,
+    ledger: Option<RoundState>,
 }
 
-impl Situation<'_> {
+impl BalanceInput<'_> {
     /// Decides which clients are moved now.
     #[must_use]
     pub fn decide(&self) -> Decision {
@@ -59,7 +59,7 @@ impl Situation<'_> {
         let occasion: String =
             lives.map(|(one, moves)| format!("{}.{} ", one.started_at, moves.absences)).collect();
         let note =
-            moves[0].note.as_deref().and_then(|text| serde_json::from_str::<Note>(text).ok());
+            moves[0].note.as_deref().and_then(|text| serde_json::from_str::<Checkpoint>(text).ok());
         let ledger = match note.filter(|note| note.occasion == occasion) {
             Some(note) => Some(note.ledger?),
             None => None,
@@ -75,7 +75,7 @@ impl Situation<'_> {
             Step::Wait => return Some(Decision { is_under_way: true, ..Decision::default() }),
             Step::Round(round, ledger) => (round, Some(ledger)),
         };
-        let note = serde_json::to_string(&Note { occasion, ledger }).ok();
+        let note = serde_json::to_string(&Checkpoint { occasion, ledger }).ok();
         let keep = Move { broker: 0, clients: 0, clients_per_second: 1 }.request();
         let mut requests = vec![(self.observed[0].name.clone(), MoveRequest { note, ..keep })];
         requests.extend(
@@ -90,7 +90,7 @@ impl Situation<'_> {
 #[must_use]
 pub fn step_for<'a>(
     brokers: impl IntoIterator<Item = &'a BrokerStatus>,
-    ledger: Option<&Ledger>,
+    ledger: Option<&RoundState>,
     pace: Pace,
     now: Timestamp,
 ) -> Step {
@@ -110,7 +110,7 @@ fn taking_clients(broker: &Observed) -> Option<&BrokerStatus> {
 }
 
 /// The Event for the first round or the outcome. An already balanced cluster gets none.
-fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<News> {
+fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<StatusEvent> {
     let (is_problem, reason, what) = match (step, has_begun) {
         (Step::Round(..), false) => {
             (false, "Rebalancing", "moving clients to rebalance the load".into())
@@ -120,7 +120,7 @@ fn news(step: &Step, has_begun: bool, brokers: &[&BrokerStatus]) -> Option<News>
         _ => return None,
     };
     let note = format!("{what}: {}", spread(brokers.iter().copied()));
-    Some(News { is_problem, reason: reason.to_owned(), note })
+    Some(StatusEvent { is_problem, reason: reason.to_owned(), note })
 }
 
 /// The clients of each broker, as `fleet-0 has 90, fleet-1 has 0`.

@@ -3,7 +3,7 @@
 use broker_admin_api::{BrokerStatus, MoveStatus};
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Decision, Situation};
+use super::{BalanceInput, Decision};
 use crate::cluster::fixture::validated;
 use crate::membership::simulated::SimulatedCluster;
 use crate::rollout::{Instance, Observed, Readiness};
@@ -47,7 +47,7 @@ impl Brokers {
         let cluster = validated(&format!("{{version: 0.1.0, rollout: {}}}", self.rollout));
         let Self { is_settled, now, .. } = *self;
         let decision =
-            Situation { rollout: &cluster.rollout, observed: &self.observed, is_settled, now }
+            BalanceInput { rollout: &cluster.rollout, observed: &self.observed, is_settled, now }
                 .decide();
         if let Some((keeper, request)) = decision.requests.first() {
             assert_eq!(*keeper, self.observed[0].name);

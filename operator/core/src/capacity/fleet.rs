@@ -2,8 +2,8 @@
 
 use serde::Serialize;
 
-use super::amount::MIB;
 use super::plan::{BROKERS_MAX, BROKERS_MIN};
+use super::quantity::MIB;
 
 /// Topic, header and properties of a message.
 const ENVELOPE_BYTES: u64 = 64;

@@ -5,10 +5,10 @@ use operator_api::latest::Listener;
 use operator_api::{GROUP, VERSION};
 use serde_json::{Value, json};
 
-use super::amount::{Bytes, MIB, round_up};
-use super::fit::{default_budget, start_minutes};
 use super::fleet::QUEUE_LENGTH_MAX;
 use super::plan::Plan;
+use super::quantity::{Bytes, MIB, round_up};
+use super::queue_limits::{default_budget, start_minutes};
 
 impl Plan {
     /// The manifest of one cluster. It raises each default limit that the fleet would exceed.

@@ -3,9 +3,9 @@
 use broker_config::DURABLE_CACHE_BYTES;
 use serde::Serialize;
 
-use super::figures::{Cost, Figures};
-use super::fit::MESSAGE_MEMORY_BYTES;
+use super::costs::{Cost, MeasuredCosts};
 use super::fleet::Fleet;
+use super::queue_limits::MESSAGE_MEMORY_BYTES;
 
 /// The most workers of a broker. Source: `broker_cluster::threads`.
 const WORKERS_MAX: f64 = 32.0;
@@ -36,8 +36,13 @@ pub struct Memory {
 
 impl Memory {
     /// The estimate for a broker with `connections` clients and `waiting` queued messages.
-    pub(super) fn of(fleet: &Fleet, figures: &Figures, connections: u64, waiting: u64) -> Self {
-        let Figures { connection, traffic, queues, devices, .. } = figures;
+    pub(super) fn of(
+        fleet: &Fleet,
+        figures: &MeasuredCosts,
+        connections: u64,
+        waiting: u64,
+    ) -> Self {
+        let MeasuredCosts { connection, traffic, queues, devices, .. } = figures;
         let device = if fleet.qos > 0 { &devices.durable } else { &devices.live };
         let times = |count: u64, bytes: u32| count.saturating_mul(bytes.into());
         let spread = |cost: Cost, each: u64| {

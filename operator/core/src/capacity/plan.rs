@@ -4,11 +4,11 @@ use broker_config::{BUDGET_PERCENT, DURABLE_CACHE_BYTES, Retained};
 use serde::Serialize;
 
 use super::USABLE_PERCENT;
-use super::amount::{Bytes, GIB, MIB, round_up};
-use super::figures::{Curve, Figures};
-use super::fit::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed, stream_disk};
+use super::costs::{Curve, MeasuredCosts};
 use super::fleet::{Fleet, FleetError};
 use super::memory::Memory;
+use super::quantity::{Bytes, GIB, MIB, round_up};
+use super::queue_limits::{MESSAGE_MEMORY_BYTES, default_budget, disk_needed, stream_disk};
 use crate::cluster::names::REPLICAS_MAX;
 
 /// The smallest cluster that survives a broker failure. The costs are measured at this size.
@@ -102,7 +102,7 @@ pub enum Bottleneck {
 ///
 /// # Errors
 /// A number is out of range, or no number of clusters can serve such devices.
-pub fn plan(fleet: &Fleet, figures: &Figures) -> Result<Plan, FleetError> {
+pub fn plan(fleet: &Fleet, figures: &MeasuredCosts) -> Result<Plan, FleetError> {
     fleet.check()?;
     let split = |clusters| {
         let fleet = Fleet { devices: fleet.devices.div_ceil(clusters), ..*fleet };
@@ -127,7 +127,7 @@ pub fn plan(fleet: &Fleet, figures: &Figures) -> Result<Plan, FleetError> {
 /// The costs of one cluster.
 struct Model<'a> {
     fleet: Fleet,
-    figures: &'a Figures,
+    figures: &'a MeasuredCosts,
 }
 
 impl Model<'_> {
@@ -204,7 +204,7 @@ impl Model<'_> {
     }
 
     fn expected(&self, brokers: u64, waiting: u64) -> (Size, Memory) {
-        let (fleet, Figures { connection, queues, .. }) = (self.fleet, self.figures);
+        let (fleet, MeasuredCosts { connection, queues, .. }) = (self.fleet, self.figures);
         // Offline devices count too, because they all reconnect.
         let connections = fleet.devices.div_ceil(brokers - 1);
         let handshakes = connections as f64 / brokers as f64 / RECONNECT_SECONDS;

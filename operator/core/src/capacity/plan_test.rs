@@ -6,10 +6,10 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use serde_json::{Value, json};
 
-use super::amount::{GIB, MIB};
+use super::quantity::{GIB, MIB};
 use super::*;
 use crate::cluster::{configuration, fixture, validate};
-use crate::condition::Verdict;
+use crate::condition::ConditionStatus;
 
 const FLEET: Fleet = Fleet {
     devices: 60_000,
@@ -50,7 +50,7 @@ fn round_figures() -> Value {
 }
 
 fn planned(fleet: Fleet) -> Result<Plan, FleetError> {
-    plan(&fleet, &Figures::parse(&round_figures().to_string()).unwrap())
+    plan(&fleet, &MeasuredCosts::parse(&round_figures().to_string()).unwrap())
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn the_wills_of_clean_sessions_fit_their_share_of_the_budget() {
         brokers: Some(15),
         ..FLEET
     };
-    let budget = fit::default_budget(planned(fleet).unwrap().per_broker.memory_bytes);
+    let budget = queue_limits::default_budget(planned(fleet).unwrap().per_broker.memory_bytes);
     assert!(budget / 10 >= 5_000_000 * 384, "{budget}");
 }
 
@@ -121,7 +121,7 @@ fn a_backend_that_is_away_for_an_hour_gets_a_queue_of_millions() {
 fn figures_from_before_the_costs_of_devices_still_give_a_plan() {
     let mut old = round_figures();
     old.as_object_mut().unwrap().remove("devices");
-    let plan = plan(&FLEET, &Figures::parse(&old.to_string()).unwrap()).unwrap();
+    let plan = plan(&FLEET, &MeasuredCosts::parse(&old.to_string()).unwrap()).unwrap();
     assert!(plan.steady_millicores == 500 && plan.memory.own_clients > 0, "{plan:?}");
 }
 
@@ -173,7 +173,7 @@ fn impossible_figures_are_refused() {
     ] {
         let mut figures = round_figures();
         *figures.pointer_mut(path).unwrap() = value;
-        assert!(Figures::parse(&figures.to_string()).is_err(), "{path}");
+        assert!(MeasuredCosts::parse(&figures.to_string()).is_err(), "{path}");
     }
 }
 
@@ -215,9 +215,9 @@ fn every_manifest_is_admitted_raises_no_warning_and_has_limits_that_hold_the_fle
         let cluster: MqttCluster = admission.admit(&plan.manifest("fleet", "0.1.0"), None).unwrap();
         let cluster = validate(&cluster, &fixture::facts()).unwrap();
         let finding = queues_fit(&cluster).unwrap();
-        prop_assert_eq!(finding.verdict, Verdict::True, "{}", finding.message);
+        prop_assert_eq!(finding.verdict, ConditionStatus::True, "{}", finding.message);
         let config = configuration::effective(&cluster).unwrap();
-        let budget = Some(fit::default_budget(plan.per_broker.memory_bytes));
+        let budget = Some(queue_limits::default_budget(plan.per_broker.memory_bytes));
         let (fleet, sessions) = (plan.fleet, config.sessions.within(budget));
         let (length, packet) = (fleet.queue_length(), fleet.packet_bytes());
         let connections = u64::from(config.listeners[0].limits.within(budget).connections);

@@ -69,13 +69,13 @@ pub(super) fn control(
 pub(super) fn sources(
     cluster: &ValidatedCluster,
     files: &mut SecretFiles,
-) -> Vec<config::RawSource> {
+) -> Vec<config::RawProvider> {
     cluster.authentication.iter().map(|spec| source(spec, files)).collect()
 }
 
-fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawSource {
+fn source(spec: &latest::IdentitySource, files: &mut SecretFiles) -> config::RawProvider {
     files.field = format!("authentication {:?}", spec.name);
-    config::RawSource {
+    config::RawProvider {
         name: spec.name.clone(),
         cache_seconds: spec.cache.as_deref().map(seconds),
         refusal_cache_seconds: spec.refusal_cache.as_deref().map(seconds),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_config::{Config, Secret, SourceKind, TlsMode};
+use broker_config::{Config, ProviderKind, Secret, TlsMode};
 
 use super::configuration::{Placement, render};
 use super::fixture::{cluster, facts, validated};
@@ -36,7 +36,7 @@ fn the_configuration_names_the_copies_and_no_other_entry_is_copied() {
         let Some(Secret::File { file }) = secret else { panic!("{secret:?}") };
         &copies[file.strip_prefix(Placement::KUBERNETES_FOLDER).unwrap().to_str().unwrap()]
     };
-    let SourceKind::Redis(redis) = &sources[0].kind else { panic!("{sources:?}") };
+    let ProviderKind::Redis(redis) = &sources[0].kind else { panic!("{sources:?}") };
     assert_eq!(content(&redis.username), b"default");
     assert_eq!(content(&redis.password), b"pw");
     assert_eq!(redis.tls.mode, TlsMode::VerifyFull);

@@ -14,8 +14,8 @@ use operator_api::latest;
 use sha2::{Digest, Sha256};
 
 use super::build::TOKEN_FOLDER;
+use super::config_overlay::{merged, refused};
 use super::names::{ADMIN_PORT, PEER_PORT};
-use super::overlay::{merged, refused};
 use super::{Problem, SecretFiles, ValidatedCluster, authentication};
 use crate::to_config::ToConfig;
 

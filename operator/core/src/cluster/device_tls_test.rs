@@ -1,6 +1,6 @@
 //! Tests of listener TLS settings, and of usernames from a Subject Alternative Name.
 
-use broker_config::{CertificateField, CertificateIdentity, SourceKind};
+use broker_config::{CertificateField, CertificateIdentity, ProviderKind};
 
 use super::ProblemReason;
 use super::configuration::effective;
@@ -21,7 +21,7 @@ fn the_settings_reach_brokers_that_know_them() {
     let config = effective(&cluster).unwrap();
     let listener = &config.listeners[0];
     assert_eq!((listener.tls_record_bytes_max, listener.tls_session_tickets), (Some(1024), false));
-    let SourceKind::Certificates(mesh) = &config.authentication[0].kind else { panic!() };
+    let ProviderKind::Certificates(mesh) = &config.authentication[0].kind else { panic!() };
     let by_uri =
         CertificateIdentity { field: CertificateField::Uri, pattern: Some("urn:*".into()) };
     assert_eq!(mesh.identity, Some(by_uri));

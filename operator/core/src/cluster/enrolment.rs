@@ -94,7 +94,7 @@ pub(super) fn configure(
     let (limits, usual) = (&spec.limits, config::EnrolmentLimits::default());
     let certificates =
         config::CertificateSource { ca_file: paths.trusted.clone(), ..Default::default() };
-    raw.authentication.push(config::RawSource {
+    raw.authentication.push(config::RawProvider {
         name: ENROLMENT.into(),
         groups: spec.groups.clone(),
         certificates: Some(certificates),

@@ -3,30 +3,30 @@
 //! The order is `validate`, then [`configuration`] and [`build`], then [`status`]. Only `validate`
 //! reads the raw spec.
 
-pub mod accepted;
+pub mod accepted_spec;
 pub(crate) mod authentication;
 pub mod build;
+pub mod ca_retention;
 mod cluster_id;
+mod conditions;
+mod config_overlay;
 pub mod configuration;
 mod console;
 mod enrolment;
-mod findings;
-mod held_back;
-pub mod hindrance;
+pub mod failure_status;
+mod feature_gates;
 #[cfg(test)]
 mod http_test;
 pub mod names;
-mod overlay;
-pub mod passing;
 mod problem;
-pub mod refused;
-pub mod retention;
 mod revocation_checks;
 pub(crate) mod secret_files;
 mod server_certificates;
 pub mod status;
+pub mod transient;
 pub mod validate;
 pub mod volumes;
+pub mod workload_faults;
 
 #[cfg(test)]
 mod authentication_test;
@@ -42,13 +42,13 @@ mod status_test;
 mod volumes_test;
 
 pub use cluster_id::new_cluster_id;
+pub(crate) use conditions::BROKER_CANNOT_START;
 pub use console::has_console;
 pub use enrolment::ENROLMENT;
-pub(crate) use findings::BROKER_CANNOT_START;
-pub(crate) use held_back::REMOVE_CAP;
+pub(crate) use feature_gates::REMOVE_CAP;
 pub use names::ClusterNames;
 pub use problem::{Problem, ProblemReason};
-pub use revocation_checks::NeededList;
+pub use revocation_checks::RequiredCrl;
 pub use secret_files::{PkiContent, PkiEntry, SecretFiles};
 pub use server_certificates::ServerChain;
 pub use validate::{ClusterFacts, Platform, ValidatedCluster, for_access_control, validate};

@@ -22,7 +22,7 @@ pub(super) const LIST_KEY: &str = "ca.crl";
 
 /// Required CRLs that brokers receive only through the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NeededList {
+pub struct RequiredCrl {
     /// The identity provider whose devices are rejected once the CRLs are stale.
     pub source: String,
     /// The user's Secret entry with the CRLs.
@@ -74,14 +74,14 @@ pub(super) fn is_used(cluster: &ValidatedCluster) -> bool {
 impl ValidatedCluster {
     /// The fail-closed CRLs of `crlSecretRef`. With `crlURLs`, brokers fetch updates themselves.
     #[must_use]
-    pub fn needed_lists(&self) -> Vec<NeededList> {
+    pub fn needed_lists(&self) -> Vec<RequiredCrl> {
         let needed = self.authentication.iter().filter_map(|source| {
             let spec = source.certificates.as_ref().filter(|spec| {
                 spec.when_stale != Some(api::WhenStale::Keep) && spec.crl_urls.is_empty()
             })?;
             let at = spec.crl_secret_ref.as_ref()?;
             let copy = SecretFiles::default().key(at, LIST_KEY, Content::RevocationList);
-            Some(NeededList {
+            Some(RequiredCrl {
                 source: source.name.clone(),
                 place: Place::secret(&at.name, at.key.as_deref().unwrap_or(LIST_KEY)),
                 copy: copy.to_string_lossy().into_owned(),

@@ -1,6 +1,6 @@
 //! Tests of the configuration rendered for external CRLs and OCSP.
 
-use broker_config::{Config, SourceKind, WhenStale};
+use broker_config::{Config, ProviderKind, WhenStale};
 
 use super::configuration::{Placement, render};
 use super::fixture::{cluster, validated};
@@ -26,7 +26,7 @@ fn the_fields_reach_the_brokers_and_a_spec_without_them_has_no_new_key() {
     assert!(!text(PLAIN).contains("revocation") && !text(PLAIN).contains("ocsp"));
     let config = Config::parse(&text(&all())).unwrap();
     assert_eq!(config.tls.unwrap().ocsp_stapling.unwrap().url.unwrap(), "http://ca/ocsp");
-    let SourceKind::Certificates(source) = &config.authentication[0].kind else { panic!() };
+    let ProviderKind::Certificates(source) = &config.authentication[0].kind else { panic!() };
     let checks = source.revocation.clone();
     assert_eq!(checks.crl_urls, ["http://ca/crl"]);
     assert_eq!((checks.crl_refresh_seconds, checks.when_stale), (Some(300), Some(WhenStale::Keep)));
@@ -49,7 +49,7 @@ fn the_list_in_a_secret_is_copied_to_the_file_that_the_source_names() {
     let valid = validated(PLAIN);
     let text = render(&valid, &Placement::kubernetes(&valid)).unwrap().text;
     let config = Config::parse(&text).unwrap();
-    let SourceKind::Certificates(source) = &config.authentication[0].kind else { panic!() };
+    let ProviderKind::Certificates(source) = &config.authentication[0].kind else { panic!() };
     let file = source.crl_file.as_ref().unwrap();
     assert_eq!(file.parent(), source.ca_file.parent());
 

@@ -6,14 +6,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::MqttClusterStatus;
 use operator_api::cluster::{BrokerReport, Endpoint, PlannedStep};
 
-use super::findings::Found;
+use super::conditions::ConditionBuilder;
 use super::names::ClusterNames;
 use super::revocation_checks;
 use super::validate::{Platform, ValidatedCluster};
 use crate::capacity::{fullness, queues_fit};
 use crate::condition::set_conditions;
 use crate::membership::Step;
-use crate::rollout::{NextStep, Observed, Wanted};
+use crate::rollout::{NextStep, Observed, RolloutTarget};
 
 /// The condition that reports failing identity providers.
 pub const SOURCES_ANSWER: &str = "SourcesAnswer";
@@ -57,7 +57,7 @@ pub struct StatusInput<'a> {
     /// Every broker that runs or should run, by ordinal.
     pub brokers: &'a [Observed],
     /// The desired version and template.
-    pub wanted: &'a Wanted,
+    pub wanted: &'a RolloutTarget,
     /// The membership planner's step.
     pub membership: &'a Step,
     /// The rollout planner's step.
@@ -91,7 +91,7 @@ pub fn kubernetes_endpoints(cluster: &ValidatedCluster) -> Vec<Endpoint> {
 #[must_use]
 pub fn build(input: &StatusInput<'_>) -> MqttClusterStatus {
     let StatusInput { cluster, before, brokers, wanted, .. } = *input;
-    let found = Found::of(input);
+    let found = ConditionBuilder::of(input);
     let mut status = before.clone();
     let generation = cluster.generation;
     status.observed_generation = generation;

@@ -11,7 +11,7 @@ use super::status::*;
 use super::validate::ValidatedCluster;
 use crate::cluster::fixture::validated;
 use crate::membership::{Step, WaitReason};
-use crate::rollout::{Instance, NextStep, Observed, Readiness, Wanted};
+use crate::rollout::{Instance, NextStep, Observed, Readiness, RolloutTarget};
 
 const REVISION: &str = "9c1e0000000000000000000000000000";
 
@@ -92,7 +92,7 @@ struct Case {
     before: MqttClusterStatus,
     cluster: ValidatedCluster,
     brokers: Vec<Observed>,
-    wanted: Wanted,
+    wanted: RolloutTarget,
     membership: Step,
     rollout: NextStep,
     is_on_trial: bool,
@@ -105,7 +105,7 @@ fn well() -> Case {
         before: MqttClusterStatus { founded: true, ..MqttClusterStatus::default() },
         cluster: validated("{version: 0.1.0}"),
         brokers: (0..3).map(broker).collect(),
-        wanted: Wanted {
+        wanted: RolloutTarget {
             brokers: 3,
             version: "0.1.0".into(),
             template: "t1".into(),

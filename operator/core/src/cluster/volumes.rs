@@ -21,7 +21,7 @@ pub const CLUSTER_ID_ANNOTATION: &str = "mqtt.dunlin.io/cluster-id";
 pub const AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/authority";
 /// The annotation with the fingerprint of a root that a later cluster may adopt, but does not wait for. It is written
 /// before the Secret gets that root or this owner, so a claim names the Secret's root wherever the operator stops:
-/// see [`super::retention`].
+/// see [`super::ca_retention`].
 pub const NEXT_AUTHORITY_ANNOTATION: &str = "mqtt.dunlin.io/next-authority";
 /// The PVC annotation for a cluster that has had an operator-managed enrolment CA. A recreated
 /// cluster waits for that CA.
@@ -158,7 +158,7 @@ pub fn larger_than_wanted(claims: &[Claim], wanted: &ValidatedStorage) -> Option
 
 /// Distinguishes a cluster's own volumes from leftovers with the same name.
 #[derive(Clone, Copy, Debug)]
-pub struct Known<'a> {
+pub struct VolumeOwnership<'a> {
     /// The cluster ID.
     pub cluster_id: &'a str,
     /// The StatefulSet's creation time; `None` if it does not exist yet.
@@ -169,7 +169,7 @@ pub struct Known<'a> {
     pub names: &'a ClusterNames,
 }
 
-impl Known<'_> {
+impl VolumeOwnership<'_> {
     /// Whether the volume belongs to this cluster: its PVC is annotated so, its broker runs with
     /// it, or the PVC was created for this StatefulSet.
     #[must_use]
@@ -200,7 +200,7 @@ impl Known<'_> {
 
     /// Describes the volumes that prevent brokers from starting, if any.
     #[must_use]
-    pub fn obstacles(&self, claims: &[Claim], namespace: &str) -> Option<Obstacles> {
+    pub fn obstacles(&self, claims: &[Claim], namespace: &str) -> Option<BlockingVolumes> {
         let found: Vec<&Claim> = claims.iter().filter(|claim| self.is_obstacle(claim)).collect();
         if found.is_empty() {
             return None;
@@ -222,7 +222,7 @@ impl Known<'_> {
             self.way_to_keep(&found, claims, namespace).unwrap_or_default(),
             self.way_to_replace(&found, namespace)
         );
-        Some(Obstacles { brokers, message })
+        Some(BlockingVolumes { brokers, message })
     }
 
     /// The command that replaces these PVCs with empty ones.
@@ -265,14 +265,14 @@ impl Known<'_> {
 
 /// Volumes that keep brokers from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Obstacles {
+pub struct BlockingVolumes {
     /// The brokers.
     pub brokers: Vec<String>,
     /// The affected volumes, the cause, and the command that fixes it.
     pub message: String,
 }
 
-impl Obstacles {
+impl BlockingVolumes {
     /// The reason for conditions and Events.
     #[must_use]
     pub fn reason(&self) -> &'static str {

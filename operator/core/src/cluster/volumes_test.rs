@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 
-use super::hindrance::{of_missing_pods, of_volumes};
+use super::ca_retention::{CaSecrets, annotations_due, ca_owners};
 use super::names::ClusterNames;
-use super::retention::{CaSecrets, annotations_due, ca_owners};
 use super::volumes::*;
+use super::workload_faults::{of_missing_pods, of_volumes};
 use crate::cluster::fixture::validated;
 use crate::membership::{Step, WaitReason};
 use crate::rollout::{HaltReason, Instance, NextStep, Observed, Readiness};
@@ -109,7 +109,8 @@ fn only_an_authority_that_went_with_a_volume_is_taken_up() {
 #[test]
 fn a_volume_is_the_clusters_own_if_noted_so_or_made_for_its_stateful_set() {
     let names = ClusterNames::new("fleet");
-    let known = |set_created| Known { cluster_id: NEW, set_created, brokers: &[], names: &names };
+    let known =
+        |set_created| VolumeOwnership { cluster_id: NEW, set_created, brokers: &[], names: &names };
     assert!(known(None).is_own(&claim(0, Some(NEW))));
     assert!(!known(Some(at(100))).is_own(&claim(0, Some(OLD))));
     assert!(known(Some(at(100))).is_own(&claim(0, None)));
@@ -121,8 +122,12 @@ fn a_volume_is_the_clusters_own_if_noted_so_or_made_for_its_stateful_set() {
 fn volumes_of_an_earlier_cluster_are_named_with_the_command_that_helps_and_no_other_version() {
     let names = ClusterNames::new("fleet");
     let brokers = [broker(0, None), broker(1, Some("CrashLoopBackOff")), broker(2, Some("x"))];
-    let known =
-        Known { cluster_id: NEW, set_created: Some(at(200)), brokers: &brokers, names: &names };
+    let known = VolumeOwnership {
+        cluster_id: NEW,
+        set_created: Some(at(200)),
+        brokers: &brokers,
+        names: &names,
+    };
     let claims = [claim(0, None), claim(1, None), claim(2, Some(OLD)), claim(3, Some(OLD))];
     let obstacles = known.obstacles(&claims, "iot").unwrap();
     assert_eq!(obstacles.brokers, ["fleet-1", "fleet-2"], "0 may still start, 3 is not wanted");
@@ -150,8 +155,12 @@ fn volumes_of_an_earlier_cluster_are_named_with_the_command_that_helps_and_no_ot
 fn volumes_without_an_annotation_are_named_with_the_way_to_keep_their_data() {
     let names = ClusterNames::new("fleet");
     let brokers = [broker(0, None), broker(1, Some("CrashLoopBackOff"))];
-    let known =
-        Known { cluster_id: NEW, set_created: Some(at(200)), brokers: &brokers, names: &names };
+    let known = VolumeOwnership {
+        cluster_id: NEW,
+        set_created: Some(at(200)),
+        brokers: &brokers,
+        names: &names,
+    };
     let said = |claims: &[Claim]| known.obstacles(claims, "iot").unwrap().message;
     let all = said(&[claim(0, None), claim(1, None), claim(2, Some(OLD))]);
     assert!(all.contains("logs fleet-1 --previous"), "{all}");
@@ -184,8 +193,12 @@ fn only_an_unbound_claim_of_another_class_is_to_be_replaced() {
         ("made for this cluster", default, Claim { created: at(200), ..slow }, Some("x"), false),
     ] {
         let brokers = [broker(0, failure)];
-        let known =
-            Known { cluster_id: NEW, set_created: Some(at(200)), brokers: &brokers, names: &names };
+        let known = VolumeOwnership {
+            cluster_id: NEW,
+            set_created: Some(at(200)),
+            brokers: &brokers,
+            names: &names,
+        };
         assert_eq!(of_volumes(&validated(spec), &known, &[claim]).is_some(), is_said, "{case}");
     }
 }

@@ -6,7 +6,7 @@ use operator_api::cluster::FoundedFrom;
 use super::{Area, Evidence, Symptom};
 use crate::backup;
 use crate::cluster::BROKER_CANNOT_START;
-use crate::cluster::hindrance::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
+use crate::cluster::workload_faults::{POD_NOT_CREATED, STORAGE_CLASS_DIFFERS, VOLUME_DELETED};
 
 pub(super) const UNSEEN: &str = "the operator has not processed the latest edit";
 pub(super) const CHECK_OPERATOR: &str =

@@ -1,7 +1,6 @@
 //! Cluster diagnosis for `kubectl mqtt` and the console: health, prioritised problems, reasons for
 //! unready objects, and redaction of reports. Pure.
 
-mod answers;
 mod brokers;
 mod conditions;
 #[cfg(test)]
@@ -9,14 +8,15 @@ mod diagnosis_test;
 mod evidence;
 mod findings;
 mod objects;
+mod output;
 mod redact;
 
 use serde::Serialize;
 
-pub use answers::{Named, Overview, Why};
 pub use evidence::{BrokerEvidence, Evidence, PodEvidence};
 pub use findings::Findings;
 pub use objects::Dependent;
+pub use output::{Named, Overview, Why};
 pub use redact::{Redactor, redact_object};
 
 /// The overall health of a cluster, worst first.

@@ -9,7 +9,7 @@ use operator_api::{MqttUser, MqttUserStatus};
 
 use super::stage::Validity;
 use super::user::validity_of_user;
-use crate::cluster::NeededList;
+use crate::cluster::RequiredCrl;
 
 /// A certificate's purpose. If two expire together, the earlier variant is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,7 +109,7 @@ pub struct Inventory {
     /// The CRLs that the operator signs, up to their next update.
     pub(super) lists: Vec<Validity>,
     /// The required external CRLs, each with its next update time.
-    pub(super) needed_lists: Vec<(Timestamp, NeededList)>,
+    pub(super) needed_lists: Vec<(Timestamp, RequiredCrl)>,
 }
 
 impl Inventory {
@@ -142,7 +142,7 @@ impl Inventory {
     }
 
     /// Adds the brokers' copy of an external CRL. It affects only the operator-down budget.
-    pub fn add_needed_list(&mut self, list: NeededList, next_update: Timestamp) {
+    pub fn add_needed_list(&mut self, list: RequiredCrl, next_update: Timestamp) {
         self.needed_lists.push((next_update, list));
     }
 

@@ -1,16 +1,16 @@
 //! Tracks the expiry of every certificate that a cluster uses. Pure.
 //!
-//! An [`Inventory`] stores the dates. Its [`Outlook`] provides the condition, Events, metrics and
+//! An [`Inventory`] stores the dates. Its [`Forecast`] provides the condition, Events, metrics and
 //! operator-down budget. Messages contain only absolute times, so a status changes only when a
 //! threshold is crossed or a certificate is replaced.
 
+mod forecast;
 mod inventory;
-mod outlook;
 mod stage;
 mod user;
 
+pub use forecast::{Forecast, Warning};
 pub use inventory::{Certificate, Inventory, Place, Role};
-pub use outlook::{Outlook, Warning};
 pub use stage::{Stage, Validity};
 pub(crate) use user::finding_of_user;
 

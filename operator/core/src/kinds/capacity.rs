@@ -3,7 +3,7 @@
 use broker_config::QueueSpec;
 use operator_api::measure;
 
-use super::wanted::Draft;
+use super::desired::Draft;
 use crate::capacity::{Bytes, stream_disk};
 use crate::cluster::ValidatedCluster;
 
@@ -16,13 +16,13 @@ const MEMORY_PER_INDEX_BYTE: i128 = 4;
 
 /// The storage that queues and streams need at their limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Room {
+pub struct StorageDemand {
     pub(super) queued_bytes: u64,
     pub(super) queued_messages: u64,
     pub(super) stream_bytes: u64,
 }
 
-impl Room {
+impl StorageDemand {
     pub(super) const fn of_queue(queue: &QueueSpec) -> Self {
         Self { queued_bytes: queue.bytes_max, queued_messages: queue.messages_max, stream_bytes: 0 }
     }
@@ -42,11 +42,11 @@ impl Room {
 }
 
 /// Describes the brokers' capacity shortfall, with advice; `None` if there is none.
-pub(super) fn shortage(cluster: &ValidatedCluster, room: Room) -> Option<String> {
+pub(super) fn shortage(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
     of_queues(cluster, room).or_else(|| of_streams(cluster, room))
 }
 
-fn of_streams(cluster: &ValidatedCluster, room: Room) -> Option<String> {
+fn of_streams(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
     let queues = room.queued_bytes.saturating_mul(VOLUME_PER_QUEUED_BYTE);
     let (needed, size) =
         (stream_disk(room.stream_bytes).saturating_add(queues), cluster.storage.size_bytes);
@@ -60,7 +60,7 @@ fn of_streams(cluster: &ValidatedCluster, room: Room) -> Option<String> {
     })
 }
 
-fn of_queues(cluster: &ValidatedCluster, room: Room) -> Option<String> {
+fn of_queues(cluster: &ValidatedCluster, room: StorageDemand) -> Option<String> {
     let bytes = room.queued_bytes;
     let bytes_max = cluster.storage.size_bytes / VOLUME_PER_QUEUED_BYTE;
     if bytes > bytes_max {

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker_policy::{Record, RecordKey, records};
 use operator_api::admit::is_object_name;
 
-use super::copies::{Copies, named_by};
-use super::{DECLARED, Kind, Room, Stock, Wanted, is_of_module};
+use super::secret_copies::{Copies, named_by};
+use super::{DECLARED, DesiredRecords, Kind, ModuleCache, StorageDemand, is_of_module};
+use crate::access_control::BrokerStatuses;
 use crate::cluster::REMOVE_CAP;
 use crate::policy::{CompiledPolicy, Editor, Problem, ProblemReason, Remedy};
-use crate::rights::Survey;
 
 /// The result of compiling one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,13 +29,13 @@ pub struct Facts {
 
 /// Gives validation access to the cluster's other objects.
 #[derive(Debug)]
-pub struct Others<'a> {
+pub struct OtherObjects<'a> {
     compiler: &'a Compiler,
     /// Whether the check's result depends on another object.
     was_asked: Cell<bool>,
 }
 
-impl Others<'_> {
+impl OtherObjects<'_> {
     /// The last valid record of this name.
     #[must_use]
     pub fn record<R: records::Kind>(&self, name: &str) -> Option<&Record> {
@@ -49,7 +49,7 @@ impl Others<'_> {
     }
 
     /// The storage that all objects need at their limits.
-    pub(super) fn room(&self) -> Room {
+    pub(super) fn room(&self) -> StorageDemand {
         self.asked().wanted.room
     }
 
@@ -100,7 +100,7 @@ enum Support {
 /// The declared objects of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Compiler {
-    wanted: Wanted,
+    wanted: DesiredRecords,
     /// The highest feature level that the cluster is known to have reached.
     level_reached: u32,
     /// The lowest feature level supported by a broker in the last poll.
@@ -108,7 +108,7 @@ pub(crate) struct Compiler {
     /// The last valid record of each object.
     records: BTreeMap<RecordKey, Record>,
     /// The modules that those records refer to.
-    pub(crate) stock: Stock,
+    pub(crate) stock: ModuleCache,
     facts: BTreeMap<RecordKey, Facts>,
     /// The objects whose check need not run again until they change.
     settled: BTreeSet<RecordKey>,
@@ -118,7 +118,7 @@ pub(crate) struct Compiler {
 
 impl Compiler {
     /// Compiles the objects if they or their Secrets have changed, and returns whether they have.
-    pub(crate) fn want(&mut self, wanted: Wanted) -> bool {
+    pub(crate) fn want(&mut self, wanted: DesiredRecords) -> bool {
         if !["", wanted.cluster_id.as_str()].contains(&self.wanted.cluster_id.as_str()) {
             // The cluster was recreated under the same name.
             *self = Self::default();
@@ -136,7 +136,7 @@ impl Compiler {
     }
 
     /// Records the brokers' feature levels. Returns whether the policy may change.
-    pub(crate) fn learn_level(&mut self, survey: &Survey) -> bool {
+    pub(crate) fn learn_level(&mut self, survey: &BrokerStatuses) -> bool {
         let supports = |it: &Self| Vec::from_iter(DECLARED.iter().map(|kind| it.support(kind)));
         let (before, answers) = (supports(self), || survey.answers.values());
         let was_assumed = self.level_lowest.is_none();
@@ -192,7 +192,7 @@ impl Compiler {
     }
 
     fn compile(&mut self) {
-        let Wanted { drafts, is_complete, unlisted, .. } = &self.wanted;
+        let DesiredRecords { drafts, is_complete, unlisted, .. } = &self.wanted;
         let keys: BTreeSet<_> = drafts.iter().map(|draft| &draft.key).collect();
         self.claimed.extend(self.facts.keys().cloned());
         self.facts.retain(|key, _| keys.contains(key));
@@ -212,7 +212,7 @@ impl Compiler {
             let (problem, warnings) = match self.facts.remove(key) {
                 Some(facts) if self.settled.contains(key) => (facts.problem, facts.warnings),
                 _ => {
-                    let others = Others { compiler: self, was_asked: Cell::new(false) };
+                    let others = OtherObjects { compiler: self, was_asked: Cell::new(false) };
                     let record = draft.record.as_ref().map_err(Problem::clone);
                     let checked = record.and_then(|record| record.check(&others));
                     if !others.was_asked.get() {

@@ -8,11 +8,11 @@ use operator_api::kinds::extension as api;
 use operator_api::{MqttExtension, MqttExtensionStatus, measure};
 
 use super::image::Image;
-use super::module::{Access, Order, Source};
-use super::pipeline::invalid;
+use super::integrations::invalid;
 use super::schema_spec::{config_map, entry};
 use super::status::last_error;
-use super::{Declared, Find, Inputs, Others, Traits};
+use super::wasm_module::{Access, ModuleRequest, Source};
+use super::{Declared, Find, Inputs, OtherObjects, Traits};
 use crate::cluster::SecretFiles;
 use crate::cluster::authentication::tls;
 use crate::cluster::names::WATCH_LABEL;
@@ -54,11 +54,11 @@ impl Declared for MqttExtension {
         let given = self.spec.module.sha256.as_deref();
         let sha256 = given.map(|given| given.trim_start_matches("sha256:").to_lowercase());
         let source = source(&self.spec.module, find)?;
-        let module = (find.module)(Order { spec: spec.clone(), secrets, source, sha256 })?;
+        let module = (find.module)(ModuleRequest { spec: spec.clone(), secrets, source, sha256 })?;
         Ok(ExtensionRecord::new(&spec, module.facts))
     }
 
-    fn check(record: &ExtensionRecord, _: &Others<'_>) -> Result<Vec<String>, Problem> {
+    fn check(record: &ExtensionRecord, _: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let checked = record.check_hooks().map(|()| Vec::new());
         checked.map_err(|mistake| invalid(mistake.of(ExtensionRecord::KIND, &record.spec.name)))
     }

@@ -10,13 +10,13 @@ use broker_policy::{Record, RecordKey};
 use operator_api::MqttExtension;
 use serde_json::{Value, json};
 
-use super::{Access, Declared as _, Find, Image, Module, Next, Order, Source, Stock};
+use super::{Access, Declared as _, Find, Image, Module, ModuleCache, ModuleRequest, Next, Source};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason};
 use crate::user::SecretData;
 
 /// The order that an extension with these fields gives.
-fn order(fields: &str) -> Result<Order, Problem> {
+fn order(fields: &str) -> Result<ModuleRequest, Problem> {
     let text = format!("{{metadata: {{name: a}}, spec: {{clusterRef: {{name: c}}, {fields}}}}}");
     let object: MqttExtension = serde_yaml::from_str(&text).unwrap();
     let logins = json!({"auths": {"https://r.example/v2/": {"username": "u", "password": "p"}}});
@@ -26,7 +26,7 @@ fn order(fields: &str) -> Result<Order, Problem> {
         (name == "s").then(|| SecretData::from(entries))
     };
     let given = RefCell::new(None);
-    let module = |order: Order| -> Result<Module, Problem> {
+    let module = |order: ModuleRequest| -> Result<Module, Problem> {
         given.replace(Some(order));
         Ok(small(0))
     };
@@ -114,22 +114,22 @@ fn a_recalled_module_needs_no_fetch_until_its_reference_changes() {
     let pulled = order("module: {image: 'r.example/a:1'}").unwrap();
     let mut module = Module::new(&vec![7; 600 << 10], vec!["publish".into()]).unwrap();
     module.image = pulled.image();
-    let before = Stock { modules: [(key("a"), module.clone())].into(), is_complete: true };
+    let before = ModuleCache { modules: [(key("a"), module.clone())].into(), is_complete: true };
     let sent = before.records(|_| true);
     assert_eq!((sent.len(), before.records(|_| false).len()), (3, 0));
 
-    let mut stock = Stock::default();
+    let mut stock = ModuleCache::default();
     let record = Record::of(&ExtensionRecord::new(&pulled.spec, module.facts.clone())).unwrap();
     stock.recall(&record, &mut sent.records().map(|one| Record::clone(one)).collect());
     assert_eq!(stock.held(&pulled).unwrap().bytes().unwrap().len(), 600 << 10);
     assert_eq!(stock.records(|_| true).revision(), sent.revision());
     assert!(stock.held(&order("module: {image: 'r.example/a:2'}").unwrap()).is_none());
 
-    let pinned = Order { sha256: Some(small(0).facts.sha256), ..pulled };
+    let pinned = ModuleRequest { sha256: Some(small(0).facts.sha256), ..pulled };
     assert!(stock.held(&pinned).is_none());
-    let by_url = Order { source: Source::Url(String::new(), Access::default()), ..pinned };
+    let by_url = ModuleRequest { source: Source::Url(String::new(), Access::default()), ..pinned };
     assert!(stock.held(&by_url).is_none());
-    assert!(stock.held(&Order { sha256: Some(module.facts.sha256), ..by_url }).is_some());
+    assert!(stock.held(&ModuleRequest { sha256: Some(module.facts.sha256), ..by_url }).is_some());
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn the_limit_counts_a_shared_module_once_and_a_replaced_one_not_at_all() {
         module
     };
     let modules = [("a", 1), ("b", 2), ("c", 3)].map(|(name, byte)| (key(name), large(byte)));
-    let (stock, coming) = (Stock { modules: modules.into(), is_complete: true }, large(4));
+    let (stock, coming) = (ModuleCache { modules: modules.into(), is_complete: true }, large(4));
     let refusal = |name, byte| stock.admit(name, large(byte), &[&coming]).err().map(|it| it.reason);
     assert_eq!(refusal("e", 5), Some(ProblemReason::LimitReached));
     assert_eq!([refusal("e", 1), refusal("a", 5)], [None, None]);

@@ -1,40 +1,42 @@
 //! Compiles objects of [`Declared`] kinds into broker records, and builds their statuses. Pure.
 //!
-//! [`Wanted`] reads the objects, their Secrets and their ConfigMaps. The [access control
-//! driver](crate::rights) compiles them, and sends them with the users' records.
+//! [`DesiredRecords`] reads the objects, their Secrets and their ConfigMaps. The [access control
+//! driver](crate::access_control) compiles them, and sends them with the users' records.
 //!
 //! Removing a record deletes its messages, so an invalid object keeps its last valid record until
 //! the object is deleted. A restarted operator reads such records back from the brokers.
 
 mod capacity;
 mod compile;
-mod copies;
 mod credentials;
+mod desired;
 pub mod extension;
 #[cfg(test)]
 mod extension_test;
 mod image;
-mod module;
-mod pipeline;
+mod integrations;
 mod schema;
 mod schema_spec;
 #[cfg(test)]
 mod schema_spec_test;
+mod secret_copies;
 mod spec;
 mod status;
 mod stream;
 mod table;
-mod wanted;
+mod wasm_module;
 
-pub use capacity::Room;
+pub use capacity::StorageDemand;
 pub(crate) use compile::Compiler;
-pub use compile::{Facts, Others};
-pub use copies::Copies;
+pub use compile::{Facts, OtherObjects};
+pub use desired::DesiredRecords;
 pub use image::{Image, Next};
-pub use module::{Access, FindModule, Module, Order, Source, Stock, is_of_module};
 pub use schema_spec::{ConfigMapData, FindConfigMap, config_map_data, schema_spec};
+pub use secret_copies::Copies;
 pub use spec::{rule_spec, sink_spec};
 pub(crate) use status::{QUEUE_HAS_ROOM, QUEUES_FIT, Reports};
 pub use status::{Status, details_every, is_urgent, refused};
 pub use table::{AnyObject, DECLARED, Declared, Find, Inputs, Kind, Object, Traits, Unchecked};
-pub use wanted::Wanted;
+pub use wasm_module::{
+    Access, FindModule, Module, ModuleCache, ModuleRequest, Source, is_of_module,
+};

@@ -9,9 +9,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::kinds::schema::{Failure, VersionStatus};
 use operator_api::{MqttSchema, MqttSchemaStatus};
 
-use super::pipeline::INVALID_SQL;
+use super::integrations::INVALID_SQL;
 use super::status::time;
-use super::{Declared, Find, Inputs, Others, Traits, schema_spec};
+use super::{Declared, Find, Inputs, OtherObjects, Traits, schema_spec};
 use crate::cluster::SecretFiles;
 use crate::policy::{Problem, ProblemReason, ProblemReason::OfKind, Remedy};
 
@@ -40,7 +40,7 @@ impl Declared for MqttSchema {
         schema_spec(self, find.config_map).map(SchemaRecord)
     }
 
-    fn check(record: &SchemaRecord, others: &Others<'_>) -> Result<Vec<String>, Problem> {
+    fn check(record: &SchemaRecord, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem> {
         let name = &record.0.name;
         let schema = Schema::compile(&record.0).map_err(|error| invalid(record, &error))?;
         let in_force = others.in_force::<SchemaRecord>(name).filter(|old| old != record);
@@ -79,7 +79,7 @@ impl Declared for MqttSchema {
 pub(super) fn need_schemas<'a>(
     field: &str,
     names: impl IntoIterator<Item = &'a String>,
-    others: &Others<'_>,
+    others: &OtherObjects<'_>,
 ) -> Result<(), Problem> {
     let missing = |name: &String| others.missing(&RecordKey::of::<SchemaRecord>(name));
     let Some(advice) = names.into_iter().find_map(missing) else { return Ok(()) };

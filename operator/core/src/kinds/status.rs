@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::Object;
-use crate::condition::{Finding, Verdict, is_true, set_conditions, stall};
+use crate::access_control::{BrokerStatuses, is_serving};
+use crate::condition::{ConditionStatus, Finding, is_true, set_conditions, stall};
 use crate::policy::{CompiledPolicy, Problem, ProblemReason, Progress, Remedy};
-use crate::rights::{Survey, is_serving};
 
 /// The condition that compares the limits of all queues with the brokers' volume and memory.
 pub(crate) const QUEUES_FIT: &str = "QueuesFit";
@@ -93,7 +93,7 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    pub(crate) fn of(survey: &Survey) -> Self {
+    pub(crate) fn of(survey: &BrokerStatuses) -> Self {
         let mut reports = Self { silent: survey.silent.len(), ..Self::default() };
         for (broker, status) in survey.answers.iter().filter(|(_, status)| is_serving(status)) {
             reports.serving += 1;
@@ -141,7 +141,7 @@ impl Reports {
         let mut findings = vec![compiled(problem, version.is_some()), running];
         let traits = object.traits();
         findings.extend(traits.connects.then(|| connected(&current)));
-        let ready = match findings.iter().find(|finding| finding.verdict != Verdict::True) {
+        let ready = match findings.iter().find(|finding| finding.verdict != ConditionStatus::True) {
             Some(cause) => Finding::new("Ready", false, &cause.reason, &cause.message),
             None if traits.connects => {
                 Finding::new("Ready", true, "Running", "it is active and connected")
@@ -151,7 +151,7 @@ impl Reports {
         if std::mem::replace(&mut status.observed_generation, generation) != generation {
             status.revision = None;
         }
-        if ready.verdict == Verdict::True {
+        if ready.verdict == ConditionStatus::True {
             status.revision.get_or_insert_with(|| progress.revision.clone());
         }
         findings.insert(0, ready);
@@ -229,7 +229,7 @@ fn connected(current: &ByBroker<'_>) -> Finding {
     if current.iter().any(|(_, one)| one.connected == Some(true)) {
         return Finding::new("Connected", true, "Connected", "no target reports a problem");
     }
-    Finding::new("Connected", Verdict::Unknown, "Connecting", "no broker has connected yet")
+    Finding::new("Connected", ConditionStatus::Unknown, "Connecting", "no broker has connected yet")
 }
 
 /// The problem of the first broker that `has_problem`.

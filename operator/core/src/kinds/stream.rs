@@ -5,14 +5,14 @@ use std::cmp::Reverse;
 use broker_admin_api::{IntegrationStatus as Reported, StreamGroupStatus};
 use broker_backup::STATE_BYTES_MAX;
 use broker_config::{StreamGroup, StreamRetention, StreamSpec, StreamWhenFull};
-use broker_pipeline::StreamRecord;
+use broker_integration_spec::StreamRecord;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use operator_api::kinds::stream::{Group, GroupStatus};
 use operator_api::{MqttStream, MqttStreamStatus, measure};
 
-use super::pipeline::invalid;
+use super::integrations::invalid;
 use super::status::{QUEUE_HAS_ROOM, time};
-use super::{Declared, Find, Inputs, Others, Room, Traits};
+use super::{Declared, Find, Inputs, OtherObjects, StorageDemand, Traits};
 use crate::capacity::Bytes;
 use crate::cluster::SecretFiles;
 use crate::condition::Finding;
@@ -51,7 +51,7 @@ impl Declared for MqttStream {
 
     fn check(
         StreamRecord(spec): &StreamRecord,
-        others: &Others<'_>,
+        others: &OtherObjects<'_>,
     ) -> Result<Vec<String>, Problem> {
         spec.validate().map_err(invalid)?;
         let mut warnings = Vec::new();
@@ -88,8 +88,8 @@ impl Declared for MqttStream {
         status.groups = Some(groups);
     }
 
-    fn room(record: &StreamRecord) -> Room {
-        Room { stream_bytes: record.0.retention.bytes, ..Room::default() }
+    fn room(record: &StreamRecord) -> StorageDemand {
+        StorageDemand { stream_bytes: record.0.retention.bytes, ..StorageDemand::default() }
     }
 }
 

@@ -15,9 +15,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::compile::Others;
+use super::compile::OtherObjects;
 use super::credentials::FindSecret;
-use super::{FindConfigMap, FindModule, Room, Status};
+use super::{FindConfigMap, FindModule, Status, StorageDemand};
 use crate::cluster::SecretFiles;
 use crate::condition::Finding;
 use crate::policy::{Problem, ProblemReason};
@@ -72,14 +72,14 @@ pub trait Declared:
     ///
     /// # Errors
     /// The field that must change.
-    fn check(record: &Self::Record, others: &Others<'_>) -> Result<Vec<String>, Problem>;
+    fn check(record: &Self::Record, others: &OtherObjects<'_>) -> Result<Vec<String>, Problem>;
 
     /// Writes the counters of the `whole` cluster into a status.
     fn count(status: &mut Self::Status, whole: &Reported);
 
     /// The record's maximum storage, for a kind that stores messages.
-    fn room(_: &Self::Record) -> Room {
-        Room::default()
+    fn room(_: &Self::Record) -> StorageDemand {
+        StorageDemand::default()
     }
 }
 
@@ -285,9 +285,9 @@ pub trait Unchecked: Any + Debug + Send + Sync {
     ///
     /// # Errors
     /// The field that must change.
-    fn check(&self, others: &Others<'_>) -> Result<(Record, Vec<String>), Problem>;
+    fn check(&self, others: &OtherObjects<'_>) -> Result<(Record, Vec<String>), Problem>;
     /// See [`Declared::room`].
-    fn room(&self) -> Room;
+    fn room(&self) -> StorageDemand;
     /// Whether `other` is an equal record.
     fn equals(&self, other: &dyn Any) -> bool;
 }
@@ -296,13 +296,13 @@ pub trait Unchecked: Any + Debug + Send + Sync {
 struct RecordOf<K: Declared>(K::Record);
 
 impl<K: Declared> Unchecked for RecordOf<K> {
-    fn check(&self, others: &Others<'_>) -> Result<(Record, Vec<String>), Problem> {
+    fn check(&self, others: &OtherObjects<'_>) -> Result<(Record, Vec<String>), Problem> {
         let warnings = K::check(&self.0, others)?;
         let record = Record::of(&self.0)
             .map_err(|why| Problem::new(ProblemReason::InvalidSpec, why.to_string()))?;
         Ok((record, warnings))
     }
-    fn room(&self) -> Room {
+    fn room(&self) -> StorageDemand {
         K::room(&self.0)
     }
     fn equals(&self, other: &dyn Any) -> bool {

@@ -12,16 +12,16 @@
 //! - Changes happen one at a time, and only if the live voters form a quorum before and after.
 //! - A broker from another cluster is rejected, and blocks all other steps until it is gone.
 
-mod placement;
 mod planner;
 mod scale;
 mod step;
+mod voters;
 
-pub use placement::VOTER_AWAY_MAX;
 pub(crate) use planner::majority;
 pub use planner::next_step;
 pub use scale::brokers_now;
 pub use step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
+pub use voters::VOTER_AWAY_MAX;
 
 #[cfg(test)]
 mod planner_test;

@@ -2,8 +2,8 @@
 
 use broker_admin_api::{BrokerState, BrokerStatus, Member, Role};
 
-use super::placement::Led;
 use super::step::{Desired, ObservedBroker, RefuseReason, Step, WaitReason};
+use super::voters::LeaderView;
 
 /// The next step towards the desired members and voter count.
 ///
@@ -20,7 +20,7 @@ pub fn next_step(desired: &Desired, observed: &[ObservedBroker]) -> Step {
         (false, false) => view.found(),
         (false, true) => Step::RecordFounded,
         (true, _) => match view.leader() {
-            Some(leader) => Led::new(view, leader).next_step(),
+            Some(leader) => LeaderView::new(view, leader).next_step(),
             None => view.without_leader(),
         },
     }

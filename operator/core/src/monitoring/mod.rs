@@ -10,7 +10,9 @@ mod panels;
 
 use std::collections::BTreeMap;
 
-pub use objects::{CustomObject, Installed, Names, Objects, Situation, build, dashboard_owner};
+pub use objects::{
+    CustomObject, Installed, MonitoringInput, Names, Objects, build, dashboard_owner,
+};
 
 /// The default URL of `docs/reference/alerts.md`.
 pub const RUNBOOK_URL: &str = "docs/reference/alerts.md";

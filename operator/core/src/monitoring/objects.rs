@@ -35,7 +35,7 @@ pub struct Installed {
 
 /// The inputs for a cluster's monitoring objects, other than its validated spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Situation {
+pub struct MonitoringInput {
     /// `spec.monitoring`.
     pub spec: Monitoring,
     /// The installed CRDs.
@@ -113,8 +113,12 @@ pub fn dashboard_owner<'a>(
 
 /// Builds the monitoring objects of a cluster.
 #[must_use]
-pub fn build(cluster: &ValidatedCluster, situation: &Situation, settings: &Settings) -> Objects {
-    let Situation { spec, installed, .. } = situation;
+pub fn build(
+    cluster: &ValidatedCluster,
+    situation: &MonitoringInput,
+    settings: &Settings,
+) -> Objects {
+    let MonitoringInput { spec, installed, .. } = situation;
     let names = Names::of(&cluster.name);
     let labelled = |name: &str| {
         let mut labels = settings.labels.clone();
@@ -218,7 +222,7 @@ mod tests {
     use crate::cluster::fixture::validated;
 
     fn objects(spec: &str, settings: &Settings) -> Objects {
-        let situation = Situation {
+        let situation = MonitoringInput {
             spec: serde_yaml::from_str(spec).unwrap(),
             installed: Installed { pod_monitors: true, rules: true },
             is_founded: true,

@@ -1,7 +1,7 @@
 //! Validates names and topics. The checks repeat the CRD schemas, for objects that were stored
 //! without that validation. Pure.
 
-use broker_policy::placeholder::{Mistake, foreign};
+use broker_policy::placeholder::{PlaceholderError, foreign};
 use mqtt_protocol::topic::{has_wildcard, validate_filter};
 
 use super::ROLE_PREFIX;
@@ -113,7 +113,7 @@ pub fn check_topic(topic: &str) -> Result<(), String> {
         ));
     }
     if let Some(level) = foreign(topic) {
-        return Err(Mistake::Foreign(level.to_owned()).to_string());
+        return Err(PlaceholderError::Foreign(level.to_owned()).to_string());
     }
     let is_part = |level: &str| level.len() > 2 && (level.contains("%u") || level.contains("%c"));
     if levels.any(is_part) {

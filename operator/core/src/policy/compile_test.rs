@@ -1,4 +1,4 @@
-use broker_policy::document::{DocumentForm, export};
+use broker_policy::dynsec_json::{DocumentForm, export};
 use broker_policy::{Action, AuthDecision, Credential, Policy, RefusalReason};
 
 use super::test_support::{Objects, facts};

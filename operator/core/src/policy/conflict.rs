@@ -6,7 +6,7 @@ use std::fmt;
 use operator_api::acl::{RuleAction, TopicMatch};
 
 use super::CONFLICTS_MAX;
-use super::cover::CoverIndex;
+use super::filter_index::CoverIndex;
 use super::rule::ValidRule;
 use super::subjects::Subjects;
 

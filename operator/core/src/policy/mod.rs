@@ -22,21 +22,21 @@
 
 mod acl_entries;
 mod administrators;
+mod change_detection;
 mod check;
 mod compile;
 mod conflict;
-mod cover;
 mod credential;
 mod editor;
-mod foreign;
-mod origin;
+mod filter_index;
+mod ownership;
 mod problem;
 mod progress;
 #[cfg(test)]
 mod progress_test;
 mod provenance;
 mod rule;
-mod sources;
+mod rule_lookup;
 mod subjects;
 mod unreadable;
 mod users;
@@ -44,7 +44,7 @@ mod users;
 #[cfg(test)]
 mod compile_test;
 #[cfg(test)]
-mod outsiders_test;
+mod external_users_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
@@ -57,6 +57,7 @@ use broker_policy::{PasswordHash, RecordKey, RecordSet, Revision, ScramCredentia
 use operator_api::cluster::PolicySettings;
 use operator_api::{MqttAcl, MqttUser};
 
+pub use change_detection::{InputFingerprints, SourceChange};
 pub(crate) use check::check_outside_group;
 pub use check::{check_client_id, check_group, check_topic, check_username};
 pub use compile::{Compiler, compile};
@@ -65,12 +66,11 @@ pub use credential::{
     DATED_CERTIFICATES_LEVEL, PasswordOrigin, given_hash, hash_password, salt_of_user,
 };
 pub use editor::{Editor, SOURCE_ANNOTATION};
-pub use origin::{acl_of_role, rule_of_entry};
 pub use problem::{Problem, ProblemReason, Remedy};
 pub use progress::{EnforcedRecords, Enforcement, Pending, Progress};
-pub(crate) use provenance::Home;
+pub(crate) use provenance::OwningCluster;
 pub use provenance::Provenances;
-pub use sources::{SourceChange, Sources};
+pub use rule_lookup::{acl_of_role, rule_of_entry};
 pub use unreadable::ACL_ACTIONS;
 pub(crate) use users::seniority;
 

@@ -12,7 +12,7 @@ use crate::kinds::is_of_module;
 
 /// The MqttCluster of a policy.
 #[derive(Debug, Default)]
-pub(crate) struct Home {
+pub(crate) struct OwningCluster {
     pub(crate) namespace: String,
     pub(crate) name: String,
     pub(crate) editor: Editor,
@@ -21,14 +21,14 @@ pub(crate) struct Home {
 /// Gives the provenance of a compiled policy's records.
 #[derive(Debug)]
 pub struct Provenances<'a> {
-    home: &'a Home,
+    home: &'a OwningCluster,
     compiled: &'a CompiledPolicy,
     /// MqttUser names by username, where the two differ.
     renamed: HashMap<&'a str, &'a str>,
 }
 
 impl<'a> Provenances<'a> {
-    pub(crate) fn new(home: &'a Home, compiled: &'a CompiledPolicy) -> Self {
+    pub(crate) fn new(home: &'a OwningCluster, compiled: &'a CompiledPolicy) -> Self {
         let users = compiled.users.iter();
         let renamed = users.filter(|(name, facts)| facts.has_record && **name != facts.username);
         let renamed = renamed.map(|(name, facts)| (&*facts.username, &**name)).collect();
@@ -83,7 +83,7 @@ impl<'a> Provenances<'a> {
     }
 
     fn of_cluster(&self) -> (String, Option<&'a Editor>) {
-        let Home { namespace, name, editor } = self.home;
+        let OwningCluster { namespace, name, editor } = self.home;
         (format!("MqttCluster {namespace}/{name}"), Some(editor))
     }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Reverse;
 
-use broker_policy::placeholder::{self, Mistake};
+use broker_policy::placeholder::{self, PlaceholderError};
 use operator_api::MqttAcl;
 use operator_api::acl::{AclRule, Effect, RuleAction, TopicMatch};
 
@@ -70,7 +70,7 @@ fn check_rule<'a>(index: usize, rule: &'a AclRule, problems: &mut Vec<Problem>) 
             topic = placeholder::translated(&topic).into();
         }
         if let Some(level) = placeholder::foreign(&topic) {
-            let mistake = Mistake::Foreign(level.to_owned()).to_string();
+            let mistake = PlaceholderError::Foreign(level.to_owned()).to_string();
             if rule.effect == Effect::Allow {
                 let message = format!("spec.rules[{index}]{field}: {mistake}");
                 skipped.push(Problem::new(ProblemReason::InvalidTopic, message));

@@ -153,7 +153,7 @@ impl<'a> Directory<'a> {
             true => format!(
                 "the cluster has no MqttUser {name:?}; other users get rules by group, such as \
                  {:?} for an external user",
-                broker_policy::outside::group_of_user(name)
+                broker_policy::external_user::group_of_user(name)
             ),
             false => format!("the cluster has no MqttUser {name:?}"),
         })

@@ -10,8 +10,8 @@ use operator_api::latest::{MqttCluster, MqttClusterSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::health_check::{Failure, Suspect};
 use super::input::Observed;
-use super::trial::{Failure, Suspect};
 
 /// How many versions' feature levels are kept. The lowest level is evicted first.
 const LEVELS_MAX: usize = 16;
@@ -70,7 +70,7 @@ pub(super) struct Attempt {
 
 /// A cluster's permission to restart brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Turn {
+pub(super) struct RolloutSlot {
     /// How many brokers were outdated when it was last extended.
     pub(super) outdated: usize,
     pub(super) until: Timestamp,
@@ -98,7 +98,7 @@ pub struct History {
     pub(super) asked: Option<Attempt>,
     /// The last image that failed here. It warns other clusters until it works here.
     pub(super) failed: Option<Attempt>,
-    pub(super) turn: Option<Turn>,
+    pub(super) turn: Option<RolloutSlot>,
     /// The cluster's feature level.
     pub(super) level: u32,
     /// The highest feature level of each version that ran here.

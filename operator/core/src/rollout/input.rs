@@ -8,7 +8,7 @@ use crate::membership::ObservedBroker;
 
 /// The desired state of every broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RolloutTarget {
     /// The desired broker count. Higher ordinals are being removed, but may still be voters.
     pub brokers: usize,
     /// The broker's version.
@@ -141,7 +141,7 @@ impl Observed {
     }
 
     /// Why it is out of date, if it is.
-    pub(crate) fn outdated(&self, wanted: &Wanted) -> Option<super::RestartReason> {
+    pub(crate) fn outdated(&self, wanted: &RolloutTarget) -> Option<super::RestartReason> {
         let instance = self.instance.as_ref()?;
         if instance.version != wanted.version {
             return Some(super::RestartReason::VersionChanged);
@@ -164,7 +164,7 @@ impl Observed {
     /// Why it is not settled; `None` if it is.
     pub(super) fn unsettled(
         &self,
-        wanted: &Wanted,
+        wanted: &RolloutTarget,
         settings: &Settings,
         now: Timestamp,
     ) -> Option<String> {
@@ -197,7 +197,7 @@ impl Observed {
     }
 }
 
-fn unsettled_status(status: &BrokerStatus, wanted: &Wanted) -> Option<String> {
+fn unsettled_status(status: &BrokerStatus, wanted: &RolloutTarget) -> Option<String> {
     if status.state != BrokerState::Serving {
         return Some(format!("is {}, not serving", status.state.as_str()));
     }

@@ -11,42 +11,42 @@
 //! - A broker is drained before its restart, if there are other brokers.
 //! - An updated broker that does not become ready halts the rollout.
 //!
-//! [`Situation::decide`] wraps the planner and keeps a [`History`]. It rolls back a failed release,
+//! [`RolloutInput::decide`] wraps the planner and keeps a [`History`]. It rolls back a failed release,
 //! and delays a non-urgent restart until it has a published plan, an open window and a slot.
 
 mod compatibility;
 mod drain;
-mod fleet;
-mod gate;
+mod health_check;
 mod history;
 mod input;
+mod other_clusters;
 mod plan;
 mod planner;
+mod preconditions;
 mod spec;
 mod supervisor;
-mod trial;
 mod window;
 
 pub use compatibility::is_at_least;
 pub use drain::pace;
-pub use fleet::Others;
+pub use health_check::PULL_FAILURES;
 pub use history::{History, Release};
-pub use input::{Instance, Observed, Readiness, Settings, Wanted};
+pub use input::{Instance, Observed, Readiness, RolloutTarget, Settings};
+pub use other_clusters::OtherClusters;
 pub use planner::{HaltReason, NextStep, RestartReason, WaitReason, next_step};
 pub use spec::ValidatedRollout;
-pub use supervisor::{Decision, Situation};
-pub use trial::PULL_FAILURES;
+pub use supervisor::{Decision, RolloutInput};
 pub use window::Windows;
 
 #[cfg(test)]
-mod gate_test;
-#[cfg(test)]
 mod planner_test;
+#[cfg(test)]
+mod preconditions_test;
 #[cfg(test)]
 mod property_test;
 #[cfg(test)]
 mod simulated;
 #[cfg(test)]
-mod supervised;
-#[cfg(test)]
 mod supervisor_test;
+#[cfg(test)]
+mod test_harness;

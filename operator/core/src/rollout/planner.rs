@@ -3,7 +3,7 @@
 use broker_admin_api::{NodeId, Role};
 use jiff::{SignedDuration, Timestamp};
 
-use super::input::{Observed, Readiness, Settings, Wanted};
+use super::input::{Observed, Readiness, RolloutTarget, Settings};
 use crate::membership::majority;
 
 /// How long a broker must have been unready before it is replaced ahead of the others: longer than
@@ -166,7 +166,7 @@ impl HaltReason {
 /// this again.
 #[must_use]
 pub fn next_step(
-    wanted: &Wanted,
+    wanted: &RolloutTarget,
     observed: &[Observed],
     settings: &Settings,
     now: Timestamp,
@@ -189,7 +189,7 @@ pub fn next_step(
 }
 
 pub(super) struct Roll<'a> {
-    pub(super) wanted: &'a Wanted,
+    pub(super) wanted: &'a RolloutTarget,
     /// All brokers, including departing ones, which may still be voters.
     all: &'a [Observed],
     /// The desired brokers.
@@ -200,7 +200,7 @@ pub(super) struct Roll<'a> {
 
 impl<'a> Roll<'a> {
     pub(super) fn new(
-        wanted: &'a Wanted,
+        wanted: &'a RolloutTarget,
         all: &'a [Observed],
         settings: &'a Settings,
         now: Timestamp,

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Instance, NextStep, Observed, Readiness, Settings, Wanted, next_step};
+use super::{Instance, NextStep, Observed, Readiness, RolloutTarget, Settings, next_step};
 use crate::membership::simulated::SimulatedCluster;
 
 pub(super) fn seconds(count: i64) -> SignedDuration {
@@ -24,7 +24,7 @@ pub(super) struct Running {
 pub(super) struct Roll {
     pub(super) cluster: SimulatedCluster,
     pub(super) brokers: Vec<Running>,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: RolloutTarget,
     pub(super) settings: Settings,
     pub(super) now: Timestamp,
 }
@@ -42,7 +42,7 @@ impl Roll {
         Self {
             cluster: SimulatedCluster::formed(count),
             brokers: vec![running; count],
-            wanted: Wanted {
+            wanted: RolloutTarget {
                 brokers: count,
                 version: "0.1.0".to_owned(),
                 template: "t1".to_owned(),

@@ -4,11 +4,11 @@ use jiff::Timestamp;
 use operator_api::MqttClusterStatus;
 use operator_api::cluster::{OnFailure, PlannedStep};
 
-use super::fleet::Others;
+use super::health_check::{FailedCheck, Failure};
 use super::history::{Attempt, History, Proven, Release, Reverted};
-use super::input::{Observed, Settings, Wanted};
+use super::input::{Observed, RolloutTarget, Settings};
+use super::other_clusters::OtherClusters;
 use super::planner::{HaltReason, NextStep, Roll, WaitReason, next_step};
-use super::trial::{Failure, Trouble};
 use crate::cluster::ValidatedCluster;
 use crate::condition::{Finding, set_conditions, stall};
 
@@ -16,17 +16,17 @@ const REVERTED: &str = "Reverted";
 
 /// The inputs of one reconcile.
 #[derive(Clone, Copy, Debug)]
-pub struct Situation<'a> {
+pub struct RolloutInput<'a> {
     /// The active spec. After a rollback it has the old release.
     pub cluster: &'a ValidatedCluster,
     /// The published status.
     pub before: &'a MqttClusterStatus,
     /// The desired state of every broker.
-    pub wanted: &'a Wanted,
+    pub wanted: &'a RolloutTarget,
     /// Every broker, by ordinal.
     pub observed: &'a [Observed],
     /// The operator's other clusters.
-    pub others: &'a Others<'a>,
+    pub others: &'a OtherClusters<'a>,
     /// Whether a volume keeps a broker from starting. The release is not to blame then.
     pub is_obstructed: bool,
     /// The time.
@@ -48,7 +48,7 @@ pub struct Decision {
     no_way_back: Option<String>,
 }
 
-impl Situation<'_> {
+impl RolloutInput<'_> {
     /// Decides the next step of the rollout.
     #[must_use]
     pub fn decide(&self, mut history: History) -> Decision {
@@ -137,7 +137,7 @@ impl Situation<'_> {
         self.is_new(history) && history.turn.is_none() && (begins || goes_on)
     }
 
-    fn try_release(&self, roll: &Roll<'_>, history: &mut History) -> Option<Trouble> {
+    fn try_release(&self, roll: &Roll<'_>, history: &mut History) -> Option<FailedCheck> {
         let is_on_trial = self.is_new(history) && roll.replaced().next().is_some();
         history.is_mixed |= is_on_trial;
         if !is_on_trial || self.is_obstructed {
@@ -150,7 +150,12 @@ impl Situation<'_> {
     }
 
     /// Warns other clusters, and rolls back if configured. Returns why a rollback is impossible.
-    fn fail(&self, roll: &Roll<'_>, history: &mut History, trouble: &Trouble) -> Option<String> {
+    fn fail(
+        &self,
+        roll: &Roll<'_>,
+        history: &mut History,
+        trouble: &FailedCheck,
+    ) -> Option<String> {
         let attempt = self.cluster.rollout.attempt;
         history.turn = None;
         if trouble.blames_image {
@@ -185,7 +190,7 @@ impl Situation<'_> {
 }
 
 /// Stops draining the old brokers while an updated broker rejects clients.
-fn hold_for_clients(roll: &Roll<'_>, trouble: &Trouble) -> Option<NextStep> {
+fn hold_for_clients(roll: &Roll<'_>, trouble: &FailedCheck) -> Option<NextStep> {
     let failure = &trouble.failure;
     if failure.reason != HaltReason::ClientsRefused {
         return None;

@@ -4,7 +4,7 @@ use broker_admin_api::Connects;
 use operator_api::MqttClusterStatus;
 
 use super::History;
-use super::supervised::{Supervised, says};
+use super::test_harness::{Supervised, says};
 use crate::cluster::fixture::cluster;
 
 const NEXT: &str = "{version: 0.2.0}";

@@ -2,13 +2,13 @@
 
 mod acl_file;
 mod conf;
-mod document;
+mod dynamic_security;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_core::cluster_state::StateSnapshot;
-use broker_core::stored::FileRange;
+use broker_core::message_store::FileRange;
 use broker_mosquitto::write_database;
 use broker_policy::{
     Acl, AclType, Client, ClientIdPattern, InvalidRecord, Policy, Quotas, Record, RecordSet, Role,
@@ -78,7 +78,7 @@ pub fn export(manifests: &Manifests, options: &ExportOptions<'_>) -> Result<Expo
     match plain {
         Some(Ok(files)) => out.files = files,
         _ => {
-            let document = document::write(&policy, &mut out.report).map_err(refused)?;
+            let document = dynamic_security::write(&policy, &mut out.report).map_err(refused)?;
             out.files.insert(conf::DOCUMENT, document.into());
         }
     }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_mosquitto::{EVERYTHING_ROLE, PATTERN_ROLE};
-use broker_policy::outside::{EVERYONE, group_of_user};
+use broker_policy::external_user::{EVERYONE, group_of_user};
 use broker_policy::{Policy, Record, Role};
 use operator_api::acl::{Subject, UserSelector};
 use operator_api::{ClusterRef, MqttAcl, MqttAclSpec, MqttUser};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_config::{BridgeRemote, BridgeSpec, Notifications, Secret};
-use broker_mosquitto::Survey;
+use broker_mosquitto::ConfAnalysis;
 use operator_api::MqttBridge;
 use operator_api::admit::Admission;
 use operator_core::user::SecretData;
@@ -27,7 +27,7 @@ const SYSTEM_TRUST: [&str; 4] = [
 
 pub(super) fn add(
     manifests: &mut Manifests,
-    survey: &Survey,
+    survey: &ConfAnalysis,
     files: &mut dyn Files,
     report: &mut Report,
 ) {

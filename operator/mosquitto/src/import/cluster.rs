@@ -1,7 +1,7 @@
 //! Builds the MqttCluster, carrying over Mosquitto's limits.
 
 use broker_config::{Limits, Mqtt, Sessions, Sys};
-use broker_mosquitto::Survey;
+use broker_mosquitto::ConfAnalysis;
 use broker_policy::Policy;
 use operator_api::admit::Admission;
 use operator_api::latest::MqttCluster;
@@ -20,7 +20,7 @@ const PACKET_BYTES_MAX: u32 = 7 << 20;
 const HEADER_BYTES: u32 = 64 << 10;
 
 pub(super) fn build(
-    survey: &Survey,
+    survey: &ConfAnalysis,
     listeners: &[Value],
     sources: &[Value],
     policy: &Policy,
@@ -82,7 +82,7 @@ pub(super) fn build(
     admitted.map_err(|refusals| Error::refused("MqttCluster", options.name, &refusals))
 }
 
-fn mqtt(survey: &Survey, report: &mut Report) -> Mqtt {
+fn mqtt(survey: &ConfAnalysis, report: &mut Report) -> Mqtt {
     let config = &survey.translation.config;
     let mut wanted = config.mqtt.packet_bytes_max;
     if survey.model.global.get("max_packet_size").is_none() {

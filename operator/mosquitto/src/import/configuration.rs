@@ -5,7 +5,9 @@ use std::path::Path;
 
 use broker_config::text::decode;
 use broker_config::{Config, ConfigError};
-use broker_mosquitto::{Fault, Faults, Line, Options, Source, Survey, find, is_database, survey};
+use broker_mosquitto::{
+    ConfAnalysis, ConfError, ConfErrors, ConfSource, Line, Options, find, is_database, survey,
+};
 
 use super::Files;
 use crate::Difference::{Gap, Note, Wider};
@@ -18,7 +20,7 @@ pub(super) fn read(
     path: &str,
     files: &mut dyn Files,
     report: &mut Report,
-) -> Result<(Survey, bool), Error> {
+) -> Result<(ConfAnalysis, bool), Error> {
     let bytes =
         files.bytes(path).and_then(|bytes| bytes.ok_or_else(|| "there is no such file".to_owned()));
     let stand_in = directive_of(bytes.map_err(Error::file(path))?);
@@ -50,33 +52,33 @@ pub(super) fn read(
     for fault in &survey.faults.0 {
         match fault {
             // Plugins are reported with the access policy.
-            Fault::Refused { name, .. } if name == "plugin" => {}
-            Fault::Refused { at, name, why } if name.starts_with("auth_opt_") => {
+            ConfError::Refused { name, .. } if name == "plugin" => {}
+            ConfError::Refused { at, name, why } if name.starts_with("auth_opt_") => {
                 let text = "These options prevent go-auth backends from being imported";
                 report.about(Gap, text, format!("{at}: {name}: {why}"));
             }
-            Fault::Refused { at, name, why } => {
+            ConfError::Refused { at, name, why } => {
                 report.about(Wider, NOT_ENFORCED, format!("{at}: {name}: {}", why.replace('`', "")))
             }
             // With a tab or `=` it is a known directive, which may restrict something.
-            Fault::Unknown { at, name, .. } if !name.contains(['\t', '=', ':']) => {
+            ConfError::Unknown { at, name, .. } if !name.contains(['\t', '=', ':']) => {
                 report.about(
                     Gap,
                     "These directives are unknown, and are omitted",
                     format!("{at}: {name}"),
                 );
             }
-            Fault::Line { problem, .. } if is_shared_port(&survey, problem) => {}
+            ConfError::Line { problem, .. } if is_shared_port(&survey, problem) => {}
             fault => wrong.push(fault.clone()),
         }
     }
-    Faults(wrong).into_result()?;
+    ConfErrors(wrong).into_result()?;
     report_lines(&survey, report);
     Ok((survey, stand_in.is_none()))
 }
 
 /// Mosquitto opens one port for IPv4 and again for IPv6. The cluster's ports are chosen later.
-fn is_shared_port(survey: &Survey, problem: &str) -> bool {
+fn is_shared_port(survey: &ConfAnalysis, problem: &str) -> bool {
     matches!(Config::try_from(survey.translation.config.clone()),
         Err(error @ ConfigError::DuplicateAddress { .. }) if error.to_string() == problem)
 }
@@ -105,7 +107,7 @@ fn directive_of(bytes: Vec<u8>) -> Option<&'static str> {
 /// An in-memory configuration.
 struct StandIn(String);
 
-impl Source for StandIn {
+impl ConfSource for StandIn {
     fn read(&mut self, _path: &str) -> Result<String, String> {
         Ok(self.0.clone())
     }
@@ -119,7 +121,7 @@ impl Source for StandIn {
     }
 }
 
-fn report_lines(survey: &Survey, report: &mut Report) {
+fn report_lines(survey: &ConfAnalysis, report: &mut Report) {
     for line in &survey.lines {
         if let Some((kind, text)) = difference(line) {
             report.about(kind, text, format!("{}: {} {}", line.at, line.name, line.value));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use broker_config::{
-    HttpSource, JwtSource, LdapSource, RawSource, RedisSource, RemoteTls, Secret, SqlSource,
+    HttpSource, JwtSource, LdapSource, RawProvider, RedisSource, RemoteTls, Secret, SqlSource,
     TlsMode,
 };
 use broker_policy::{PasswordHash, Record};
@@ -18,13 +18,13 @@ use crate::{Error, Report};
 
 /// The entries of `spec.authentication`, and their Secrets.
 #[derive(Default)]
-pub(super) struct Sources {
+pub(super) struct Providers {
     pub(super) entries: Vec<Value>,
     pub(super) secrets: BTreeMap<String, SecretData>,
 }
 
 /// Reports the providers that a cluster does not support, and returns the others.
-pub(super) fn importable(mut sources: Vec<RawSource>, report: &mut Report) -> Vec<RawSource> {
+pub(super) fn importable(mut sources: Vec<RawProvider>, report: &mut Report) -> Vec<RawProvider> {
     sources.retain(|source| {
         let sql = source.postgresql.as_ref().or(source.mysql.as_ref());
         let why = if source.file.is_some() {
@@ -45,12 +45,12 @@ pub(super) fn importable(mut sources: Vec<RawSource>, report: &mut Report) -> Ve
 }
 
 pub(super) fn convert(
-    sources: &[RawSource],
+    sources: &[RawProvider],
     cluster: &str,
     files: &mut dyn Files,
     report: &mut Report,
-) -> Result<Sources, Error> {
-    let mut out = Sources::default();
+) -> Result<Providers, Error> {
+    let mut out = Providers::default();
     for source in sources {
         let name = format!("{cluster}-source-{}", source.name);
         let mut own = Converter { name, secret: SecretData::new(), files, report };

@@ -1,7 +1,7 @@
 //! Selects the listeners that can share one cluster, which has a single set of users and ACLs.
 
 use broker_config::{Authentication, ClientCertificates, RawListener};
-use broker_mosquitto::{Fault, GoAuth, Position, Security, Setting, Survey};
+use broker_mosquitto::{ConfAnalysis, ConfError, GoAuth, Position, Security, Setting};
 use operator_core::cluster::names::{ADMIN_PORT, PEER_PORT};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ fn label(listener: &RawListener) -> String {
 }
 
 /// The indices of the listeners to import. The first one's files define the access policy.
-pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
+pub(super) fn choose(survey: &ConfAnalysis, report: &mut Report) -> Vec<usize> {
     let all = &survey.translation.config.listeners;
     let mut leave_out = |kept: &mut Vec<usize>, why: &str, is_out: &dyn Fn(usize) -> bool| {
         for index in kept.extract_if(.., |index| is_out(*index)) {
@@ -72,18 +72,18 @@ pub(super) fn choose(survey: &Survey, report: &mut Report) -> Vec<usize> {
     kept
 }
 
-fn is_refused(survey: &Survey, index: usize) -> bool {
+fn is_refused(survey: &ConfAnalysis, index: usize) -> bool {
     let listener_of = |line: &Position| {
         let precedes = |at: &Position| at.file == line.file && at.line <= line.line;
         survey.model.listeners.iter().rposition(|own| own.at.as_ref().is_none_or(precedes))
     };
     survey.faults.0.iter().any(|fault| {
-        matches!(fault, Fault::Refused { at, name, .. }
+        matches!(fault, ConfError::Refused { at, name, .. }
             if ESSENTIAL.contains(&name.as_str()) && listener_of(at) == Some(index))
     })
 }
 
-fn shares_rights(survey: &Survey, own: &Security, first: &Security) -> bool {
+fn shares_rights(survey: &ConfAnalysis, own: &Security, first: &Security) -> bool {
     let path = |file: &Option<Setting>| file.as_ref().map(|file| file.text.clone());
     let go_auth = |security: &Security| {
         let own = GoAuth::read(&survey.model.plugins[security.go_auth?], security);
@@ -102,7 +102,7 @@ fn is_twin(one: &RawListener, other: &RawListener) -> bool {
 }
 
 /// The entries of `spec.listeners`.
-pub(super) fn convert(survey: &Survey, kept: &[usize], report: &mut Report) -> Vec<Value> {
+pub(super) fn convert(survey: &ConfAnalysis, kept: &[usize], report: &mut Report) -> Vec<Value> {
     let mut taken = vec![PEER_PORT, ADMIN_PORT];
     let mut listeners = Vec::new();
     let all = &survey.translation.config.listeners;

@@ -13,14 +13,14 @@ mod state;
 mod tls;
 mod users;
 
-use broker_mosquitto::Source;
+use broker_mosquitto::ConfSource;
 use jiff::Timestamp;
 use operator_api::cluster::FoundedFrom;
 
 use crate::{Error, Manifests, Report};
 
 /// Access to Mosquitto's files by their configured paths.
-pub trait Files: Source {
+pub trait Files: ConfSource {
     /// The bytes of a file; `None` if there is no such file.
     ///
     /// # Errors

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use broker_config::{Authentication, GoAuthPolicy, RawSource};
+use broker_config::{Authentication, GoAuthPolicy, RawProvider};
 use broker_core::cluster_state::PlainState;
 use broker_mosquitto::{
-    GoAuth, Named, PATTERN_ROLE, PolicyTexts, Security, Setting, Survey, policy_records,
+    ConfAnalysis, GoAuth, NamedText, PATTERN_ROLE, PolicyTexts, Security, Setting, policy_records,
 };
 use broker_policy::{Client, Policy, Record, RoleAssignment};
 
@@ -31,29 +31,29 @@ impl Text {
         Ok(Some(Self { path: path.clone(), text }))
     }
 
-    fn named(&self) -> Named<'_> {
-        Named { path: &self.path, text: &self.text }
+    fn named(&self) -> NamedText<'_> {
+        NamedText { path: &self.path, text: &self.text }
     }
 }
 
-pub(super) struct Rights {
+pub(super) struct AccessPolicy {
     records: Vec<Record>,
     /// Whether a listener derives usernames from certificates.
     pub(super) has_certificates: bool,
     /// The go-auth backends that become identity providers.
-    pub(super) sources: Vec<RawSource>,
+    pub(super) sources: Vec<RawProvider>,
     /// Whether Mosquitto accepted users that are in no file and no identity provider.
     has_unlisted: bool,
 }
 
 /// `is_whole`: the configuration is not synthesised, so it references every file in use.
 pub(super) fn read(
-    survey: &Survey,
+    survey: &ConfAnalysis,
     kept: &[usize],
     is_whole: bool,
     files: &mut dyn Files,
     report: &mut Report,
-) -> Result<Rights, Error> {
+) -> Result<AccessPolicy, Error> {
     let mut security = survey.model.security(kept.first().copied().unwrap_or_default());
     let (go_auth, sources) = take_go_auth(survey, &mut security, report).unzip();
     let sources = sources.unwrap_or_default();
@@ -127,15 +127,15 @@ pub(super) fn read(
     }
     let has_unlisted = sources.is_empty()
         && (has_certificates || believes || has_unknown_rights || go_auth.is_some());
-    Ok(Rights { records: read.records, has_certificates, sources, has_unlisted })
+    Ok(AccessPolicy { records: read.records, has_certificates, sources, has_unlisted })
 }
 
 /// Puts the files of go-auth into `security`. Returns how they are read, and the other backends.
 fn take_go_auth(
-    survey: &Survey,
+    survey: &ConfAnalysis,
     security: &mut Security,
     report: &mut Report,
-) -> Option<(GoAuthPolicy, Vec<RawSource>)> {
+) -> Option<(GoAuthPolicy, Vec<RawProvider>)> {
     let index = security.go_auth.filter(|_| security.dynamic_security.is_none())?;
     let plugin = &survey.model.plugins[index];
     let GoAuth { sources, policy, .. } = GoAuth::read(plugin, security);
@@ -154,7 +154,7 @@ fn take_go_auth(
 }
 
 /// Whether an unknown plugin may control access on the imported listeners.
-fn has_unknown_plugin(survey: &Survey, kept: &[usize], report: &mut Report) -> bool {
+fn has_unknown_plugin(survey: &ConfAnalysis, kept: &[usize], report: &mut Report) -> bool {
     let mut has_other = false;
     for plugin in survey.model.plugins.iter().filter(|plugin| !plugin.is_known()) {
         let is_used = plugin.is_global || kept.iter().any(|index| plugin.listeners.contains(index));
@@ -179,7 +179,7 @@ fn has_unknown_plugin(survey: &Survey, kept: &[usize], report: &mut Report) -> b
 
 /// A cluster admits anonymous clients at all listeners with passwords, or at none.
 fn admits_anonymous(
-    survey: &Survey,
+    survey: &ConfAnalysis,
     kept: &[usize],
     has_plugin: bool,
     report: &mut Report,
@@ -198,7 +198,7 @@ fn admits_anonymous(
     is_everywhere
 }
 
-impl Rights {
+impl AccessPolicy {
     /// Adds the unlisted users that have sessions. Only the pattern ACLs apply to them.
     pub(super) fn add_owners(&mut self, state: &PlainState) {
         if !self.has_unlisted {

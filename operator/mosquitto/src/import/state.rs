@@ -6,7 +6,7 @@ use broker_admin_api::BackupHeader;
 use broker_backup::{BackupWriter, IMPORTED_CLUSTER_ID};
 use broker_core::cluster_state::{PlainState, StateSnapshot};
 use broker_core::types::Millis;
-use broker_mosquitto::{Database, Survey, log_path, read_database};
+use broker_mosquitto::{ConfAnalysis, Database, log_path, read_database};
 use broker_policy::Policy;
 
 use super::{Files, ImportOptions};
@@ -17,7 +17,7 @@ use crate::{Error, Report};
 const RETAINED_MIB_NOTED: usize = 16;
 
 pub(super) fn read(
-    survey: &Survey,
+    survey: &ConfAnalysis,
     files: &mut dyn Files,
     options: &ImportOptions<'_>,
     report: &mut Report,

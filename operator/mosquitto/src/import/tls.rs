@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use broker_config::ClientCertificates;
-use broker_mosquitto::Survey;
+use broker_mosquitto::ConfAnalysis;
 use operator_pki::{CertificateFacts, ForeignRoot, adopt_root};
 
 use super::{Files, ImportOptions};
@@ -15,7 +15,7 @@ const NAMES_MAX: usize = 64;
 
 pub(super) fn add(
     manifests: &mut Manifests,
-    survey: &Survey,
+    survey: &ConfAnalysis,
     kept: &[usize],
     files: &mut dyn Files,
     options: &ImportOptions<'_>,

@@ -1,6 +1,6 @@
 //! Property test: random ACLs yield the same decisions after import and after re-export.
 
-use broker_mosquitto::{Named, PolicyTexts, policy_records};
+use broker_mosquitto::{NamedText, PolicyTexts, policy_records};
 use broker_policy::{AclType, Action, Policy, Role};
 use operator_mosquitto::{Difference, ExportOptions, Report, export};
 use proptest::collection::vec;
@@ -75,7 +75,7 @@ fn document(is_plain: bool) -> impl Strategy<Value = String> {
 /// The policy of a broker that runs with these files.
 fn of_mosquitto(acl: Option<&str>, document: Option<&str>) -> Policy {
     let users = passwords(&USERS);
-    let named = |text| Named { path: "file", text };
+    let named = |text| NamedText { path: "file", text };
     let texts = PolicyTexts {
         password_file: Some(named(&users)),
         acl_file: acl.map(named),

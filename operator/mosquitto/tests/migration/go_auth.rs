@@ -1,7 +1,7 @@
 //! Imports of a Mosquitto with mosquitto-go-auth.
 
 use broker_policy::Action::{Publish, Receive, Subscribe};
-use broker_policy::outside::OutsideUser;
+use broker_policy::external_user::ExternalUser;
 use operator_mosquitto::Difference::Gap;
 use operator_mosquitto::{ExportOptions, Imported, export};
 use serde_json::json;
@@ -79,7 +79,7 @@ fn the_acl_file_reaches_the_users_of_sources() {
     assert!(there.manifests.users.is_empty());
     let policy = policy(&there.manifests);
     let writes = |name| {
-        let user = OutsideUser { source: "postgres".to_owned(), ..OutsideUser::default() };
+        let user = ExternalUser { source: "postgres".to_owned(), ..ExternalUser::default() };
         let rights = policy.authorizer(Some(&user.stored_name(name)), "c");
         ["all/a", "all/x", "own/a", "own/key-bob/x"].map(|topic| rights.allows(Publish, topic))
     };

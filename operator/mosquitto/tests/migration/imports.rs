@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_backup::BackupReader;
 use broker_core::cluster_state::{ClusterState, StateSnapshot};
-use broker_core::stored::FileRange;
+use broker_core::message_store::FileRange;
 use broker_policy::Action::Publish;
 use operator_api::cluster::FoundedFrom;
 use operator_mosquitto::Difference::{Gap, Wider};

@@ -9,7 +9,7 @@ mod imports;
 
 use std::net::IpAddr;
 
-use broker_mosquitto::Source;
+use broker_mosquitto::ConfSource;
 use broker_policy::{PasswordHash, Policy};
 use operator_api::admit::Admission;
 use operator_api::{MqttAcl, MqttUser};
@@ -30,7 +30,7 @@ impl Files for Memory<'_> {
     }
 }
 
-impl Source for Memory<'_> {
+impl ConfSource for Memory<'_> {
     fn read(&mut self, path: &str) -> Result<String, String> {
         self.bytes(path)?.map(broker_config::text::decode).ok_or_else(|| "missing".to_owned())
     }

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use operator_pki::{
-    Authority, Broker, CertificateFacts, Counters, Facts, LeafRequest, Phase, Progress, Purpose,
-    SecretData, Seen, Source, Standing, Stored, Wish, advance_rotation, ensure_leaf,
-    keep_authority, trust_digest,
+    Authority, Broker, BrokerTlsState, CaSecrets, CaSpec, CaStage, CertificateFacts, Counters,
+    LeafRequest, Phase, Progress, Purpose, RotationInputs, SecretData, Source, advance_rotation,
+    ensure_leaf, keep_authority, trust_digest,
 };
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
@@ -101,7 +101,7 @@ impl World {
     }
 
     /// The ids of the CAs that have this part.
-    pub(crate) fn ids(&self, standing: Standing) -> Vec<String> {
+    pub(crate) fn ids(&self, standing: CaStage) -> Vec<String> {
         let listed = self.authority().listed().into_iter();
         listed.filter(|ca| ca.standing == standing).map(|ca| ca.id).collect()
     }
@@ -169,9 +169,9 @@ impl World {
         Ok(leaf.into_value().pair.certificate)
     }
 
-    pub(crate) fn keep(&self) -> Result<operator_pki::Kept, operator_pki::PkiError> {
+    pub(crate) fn keep(&self) -> Result<operator_pki::ReconciledCa, operator_pki::PkiError> {
         let [own, in_force, admin] = ["ca", "in-force", "admin"].map(|name| self.secrets.get(name));
-        let wish = Wish {
+        let wish = CaSpec {
             cluster_name: "fleet",
             cluster_id: "id",
             server_names: &self.server_names,
@@ -179,9 +179,9 @@ impl World {
             counters: self.counters,
             retire: &self.retire,
             is_founded: self.is_founded,
-            in_use: operator_pki::InUse::default(),
+            in_use: operator_pki::CasInUse::default(),
         };
-        keep_authority(Stored { own, in_force, admin }, &wish, self.now)
+        keep_authority(CaSecrets { own, in_force, admin }, &wish, self.now)
     }
 
     /// What a platform does, up to its first write.
@@ -212,7 +212,7 @@ impl World {
             .map(|purpose| (purpose.to_string(), authority.trust_bundle_pem(purpose).into_bytes()));
         self.write("trust", trust.into())?;
         let brokers: Vec<Broker> = (0..self.loaded.len()).map(|at| self.report(at)).collect();
-        let facts = Facts {
+        let facts = RotationInputs {
             brokers: &brokers,
             leaves: Some(&leaves),
             leaf_lifetime_max: LIFETIME,
@@ -234,13 +234,13 @@ impl World {
         let fingerprint = |name: &str| {
             Some(CertificateFacts::from_pem(&loaded[name]["tls.crt"]).unwrap().fingerprint)
         };
-        let seen = Seen {
+        let seen = BrokerTlsState {
             server: fingerprint("server"),
             peer: fingerprint(&peer),
             client_trust: Some(trust_digest(&text(loaded, "trust", "client"))),
             admin_trust: Some(trust_digest(&text(loaded, "trust", "admin"))),
             peer_trust: Some(trust_digest(&text(loaded, &peer, "ca.crt"))),
-            ..Seen::default()
+            ..BrokerTlsState::default()
         };
         Broker { name: format!("fleet-{at}"), seen: (self.silent != Some(at)).then_some(seen) }
     }

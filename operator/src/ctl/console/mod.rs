@@ -1,6 +1,6 @@
 //! `console`: a proxy on loopback for the caller's browser, or a link to the console's own port.
 
-mod gate;
+mod auth;
 mod proxy;
 
 use std::net::Ipv4Addr;
@@ -15,11 +15,11 @@ use operator_api::latest::MqttCluster;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use self::gate::Gate;
+use self::auth::ProxyAuth;
 use self::proxy::Proxy;
 use super::brokers::Brokers;
-use super::lasting::Lasting;
-use super::output::Answer;
+use super::failover::FailoverClient;
+use super::output::CommandOutput;
 use super::platform::Platform;
 use super::session::Session;
 
@@ -42,7 +42,7 @@ pub(super) struct ConsoleArgs {
     no_browser: bool,
 }
 
-pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Answer> {
+pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<CommandOutput> {
     let cluster = session.cluster(args.name.as_deref()).await?;
     if args.print {
         return link(session, &cluster, args.role).await;
@@ -52,8 +52,8 @@ pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Ans
     let listener =
         listener.with_context(|| format!("cannot listen on port {port}: choose another"))?;
     let proxy = Arc::new(Proxy {
-        gate: Gate::new(listener.local_addr()?.port()).into(),
-        brokers: Lasting::open(session, &cluster).await?,
+        gate: ProxyAuth::new(listener.local_addr()?.port()).into(),
+        brokers: FailoverClient::open(session, &cluster).await?,
         is_json: session.is_json,
     });
     session.progress.stop();
@@ -72,7 +72,7 @@ pub(super) async fn console(session: &Session, args: &ConsoleArgs) -> Result<Ans
         served = Arc::clone(&proxy).serve(listener) => served.context("the proxy has failed")?,
         never = browser => match never {},
     }
-    Ok(Answer::STREAMED)
+    Ok(CommandOutput::STREAMED)
 }
 
 /// Returns whether a launcher was started. It may run for as long as the browser does.
@@ -85,7 +85,11 @@ fn open_browser(link: &str) -> bool {
     command.process_group(0).spawn().is_ok()
 }
 
-async fn link(session: &Session, cluster: &MqttCluster, role: Option<AdminRole>) -> Result<Answer> {
+async fn link(
+    session: &Session,
+    cluster: &MqttCluster,
+    role: Option<AdminRole>,
+) -> Result<CommandOutput> {
     let urls = cluster.status.as_ref().map_or(&[][..], |status| &status.console_urls);
     let first = urls.first().with_context(|| match session.platform {
         Platform::Kubernetes(_) => {
@@ -105,5 +109,5 @@ async fn link(session: &Session, cluster: &MqttCluster, role: Option<AdminRole>)
         session.progress.note("this address works inside Kubernetes: set spec.console.externalURL");
     }
     let url = link.at(external.or(own).unwrap_or(first));
-    Ok(Answer::done(&url, json!({"url": url, "expires_at": link.expires_at})))
+    Ok(CommandOutput::done(&url, json!({"url": url, "expires_at": link.expires_at})))
 }

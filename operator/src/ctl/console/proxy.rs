@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use super::super::lasting::{Asker, Lasting};
+use super::super::failover::{FailoverClient, Requester};
 use super::super::output::write_entry;
-use super::gate::{Gate, Verdict};
+use super::auth::{AuthDecision, ProxyAuth};
 
 /// Maximum request body size for a logged-in browser.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -31,8 +31,8 @@ const KEPT_BACK: [&str; 4] =
     ["connection", "transfer-encoding", "set-cookie", "strict-transport-security"];
 
 pub(super) struct Proxy {
-    pub(super) gate: Mutex<Gate>,
-    pub(super) brokers: Lasting,
+    pub(super) gate: Mutex<ProxyAuth>,
+    pub(super) brokers: FailoverClient,
     pub(super) is_json: bool,
 }
 
@@ -59,11 +59,12 @@ impl Proxy {
         let mut whoami = http::Request::new(Bytes::new());
         *whoami.uri_mut() = http::Uri::from_static(path::WHOAMI);
         // The link is used up, so set the cookie even if no broker responds.
-        ([(header::SET_COOKIE, cookie)], self.send(Asker::Caller, &whoami).await).into_response()
+        ([(header::SET_COOKIE, cookie)], self.send(Requester::Caller, &whoami).await)
+            .into_response()
     }
 
-    async fn pass_on(&self, asker: Asker, head: &Parts, target: &str, body: Body) -> Response {
-        let limit = if asker == Asker::Caller { BODY_BYTES_MAX } else { 0 };
+    async fn pass_on(&self, asker: Requester, head: &Parts, target: &str, body: Body) -> Response {
+        let limit = if asker == Requester::Caller { BODY_BYTES_MAX } else { 0 };
         let Ok(body) = to_bytes(body, limit).await else {
             return refusal(
                 Reason::PayloadTooLarge,
@@ -80,10 +81,12 @@ impl Proxy {
         }
     }
 
-    async fn send(&self, asker: Asker, request: &http::Request<Bytes>) -> Response {
+    async fn send(&self, asker: Requester, request: &http::Request<Bytes>) -> Response {
         match self.brokers.send(asker, request).await {
             // On 401 the console would show its login form, which cannot fix this.
-            Ok(answer) if answer.status() == StatusCode::UNAUTHORIZED && asker == Asker::Caller => {
+            Ok(answer)
+                if answer.status() == StatusCode::UNAUTHORIZED && asker == Requester::Caller =>
+            {
                 let said = serde_json::from_slice::<ErrorBody>(answer.body()).map(|it| it.message);
                 let message =
                     format!("the broker rejected your certificate: {}", said.unwrap_or_default());
@@ -104,18 +107,24 @@ async fn answer(State(proxy): State<Arc<Proxy>>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let verdict = proxy.gate.lock().judge(&head);
     match verdict {
-        Verdict::Admitted(target) => proxy.pass_on(Asker::Caller, &head, target, body).await,
-        Verdict::Anonymous(target) => proxy.pass_on(Asker::Stranger, &head, target, body).await,
-        Verdict::Login => proxy.log_in(body).await,
-        Verdict::Logout => {
+        AuthDecision::Admitted(target) => {
+            proxy.pass_on(Requester::Caller, &head, target, body).await
+        }
+        AuthDecision::Anonymous(target) => {
+            proxy.pass_on(Requester::Stranger, &head, target, body).await
+        }
+        AuthDecision::Login => proxy.log_in(body).await,
+        AuthDecision::Logout => {
             proxy.print_link();
             Json(LoggedOut { ended: true }).into_response()
         }
-        Verdict::Methods => Json(LoginMethods { oidc: false, accounts: false }).into_response(),
-        Verdict::Unauthenticated => {
+        AuthDecision::Methods => {
+            Json(LoginMethods { oidc: false, accounts: false }).into_response()
+        }
+        AuthDecision::Unauthenticated => {
             refusal(Reason::Unauthenticated, "open the link printed by the `console` command")
         }
-        Verdict::Forbidden(message) => refusal(Reason::Forbidden, message),
+        AuthDecision::Forbidden(message) => refusal(Reason::Forbidden, message),
     }
 }
 

@@ -1,11 +1,11 @@
 //! The `extension` commands: project scaffolding, local tests and broker reports.
 
-mod new;
+mod dry_run;
 mod outcome;
 mod report;
 mod sample;
+mod scaffold;
 mod source;
-mod trial;
 
 use anyhow::Result;
 
@@ -19,7 +19,7 @@ pub(super) enum ExtensionCommand {
         name: String,
     },
     /// Run a module on a sample, and print its result, log, fuel and memory. Needs no cluster.
-    Test(Box<trial::TestArgs>),
+    Test(Box<dry_run::TestArgs>),
     /// List the extensions that the brokers run, with their counters.
     List,
     /// Print an extension's recent log from all brokers. Requires the operator role; audited.
@@ -37,8 +37,8 @@ pub(super) async fn extension(
     is_json: bool,
 ) -> Result<bool> {
     let name = match command {
-        ExtensionCommand::New { name } => return new::new(name)?.print(is_json),
-        ExtensionCommand::Test(args) => return trial::test(args, is_json),
+        ExtensionCommand::New { name } => return scaffold::new(name)?.print(is_json),
+        ExtensionCommand::Test(args) => return dry_run::test(args, is_json),
         ExtensionCommand::List => None,
         ExtensionCommand::Log { name } => Some(name),
     };

@@ -8,12 +8,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_config::ExtensionLimits;
 use broker_extension::{
-    Answer as Verdict, Deed, DryRun, Event, Field, Hook, Number, Request, items,
+    DryRun, Event, Field, Hook, HookOutput as Verdict, Number, Request, SideEffect, items,
 };
 use serde_json::{Map, Value, json};
 
 use super::level;
-use crate::ctl::output::{Answer, facts};
+use crate::ctl::output::{CommandOutput, facts};
 
 /// An HTTP request and the status of its mock response.
 pub(super) struct Exchange {
@@ -98,11 +98,11 @@ impl Facts {
         Ok(())
     }
 
-    fn deeds(&mut self, deeds: &[Deed]) -> Result<()> {
+    fn deeds(&mut self, deeds: &[SideEffect]) -> Result<()> {
         let (mut published, mut disconnected) = (Vec::new(), Vec::new());
         for deed in deeds {
             match deed {
-                Deed::Publish(message) => {
+                SideEffect::Publish(message) => {
                     let Self { lines, fields } = Self::message(message)?;
                     let parts = lines.iter().enumerate().map(|(at, (label, value))| match at {
                         0 => value.clone(),
@@ -111,7 +111,7 @@ impl Facts {
                     self.lines.push(("Publishes", Vec::from_iter(parts).join(", ")));
                     published.push(fields);
                 }
-                Deed::Disconnect(client_id) => {
+                SideEffect::Disconnect(client_id) => {
                     self.lines.push(("Disconnects", client_id.clone()));
                     disconnected.push(client_id);
                 }
@@ -205,7 +205,7 @@ impl Outcome {
     }
 
     /// `needs` lists the grants that the manifest must specify.
-    pub(super) fn answer(&self, needs: Option<Map<String, Value>>) -> Result<Answer> {
+    pub(super) fn answer(&self, needs: Option<Map<String, Value>>) -> Result<CommandOutput> {
         let Self { run: DryRun { fuel: (start_fuel, fuel), memory_bytes, .. }, limits, .. } = self;
         let mut all = self.facts()?;
         let start = match self.event.hook() {
@@ -230,6 +230,6 @@ impl Outcome {
         {
             text += "Tests send no requests: mock a response with --http URL STATUS BODY.\n";
         }
-        Ok(Answer { text, json: Value::Object(all.fields), is_yes: self.verdict().1 })
+        Ok(CommandOutput { text, json: Value::Object(all.fields), is_yes: self.verdict().1 })
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::level;
 use crate::ctl::brokers::Brokers;
-use crate::ctl::output::{Answer, columns, or_dash, printable, relative, sections};
+use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
 use crate::ctl::session::Session;
 use crate::ctl::status::shortened;
 
@@ -24,9 +24,9 @@ async fn all(session: &Session) -> Result<(Brokers, Gathered<ExtensionList>)> {
     Ok((brokers, all))
 }
 
-pub(super) async fn list(session: &Session) -> Result<Answer> {
+pub(super) async fn list(session: &Session) -> Result<CommandOutput> {
     let (_, all) = all(session).await?;
-    Ok(Answer { text: table(&all.answer.extensions), json: json!(all), is_yes: true })
+    Ok(CommandOutput { text: table(&all.answer.extensions), json: json!(all), is_yes: true })
 }
 
 fn table(extensions: &[ExtensionSummary]) -> String {
@@ -57,7 +57,7 @@ fn table(extensions: &[ExtensionSummary]) -> String {
     sections([columns(heads, rows), notes.collect()])
 }
 
-pub(super) async fn log(session: &Session, name: &str) -> Result<Answer> {
+pub(super) async fn log(session: &Session, name: &str) -> Result<CommandOutput> {
     let (brokers, all) = all(session).await?;
     // A 404 would not distinguish a missing extension from a missing route.
     ensure!(
@@ -82,7 +82,7 @@ pub(super) async fn log(session: &Session, name: &str) -> Result<Answer> {
         text += &format!("{} lines were dropped by the rate limit\n", tally.log_dropped);
     }
     let json = json!({"lines": lines, "dropped": tally.log_dropped, "silent": found.silent});
-    Ok(Answer { text, json, is_yes: true })
+    Ok(CommandOutput { text, json, is_yes: true })
 }
 
 fn line(line: &ExtensionLine) -> String {

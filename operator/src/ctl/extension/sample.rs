@@ -12,7 +12,7 @@ use clap::value_parser;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use mqtt_protocol::topic::{matches, validate_filter};
 
-use crate::ctl::messages::read_file;
+use crate::ctl::pub_sub::read_file;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Sample options")]

@@ -6,18 +6,18 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Error, Result, anyhow, bail, ensure};
 use broker_config::{ExtensionSpec, text};
-use broker_extension::{ExtensionRecord, Hooks, ModuleFacts};
+use broker_extension::{ExtensionRecord, Hooks, ModuleMetadata};
 use k8s_openapi::api::core::v1::Secret;
 use operator_api::MqttExtension;
 use operator_api::admit::Admission;
 use operator_core::cluster::SecretFiles;
 use operator_core::kinds::extension::FETCH_FAILED;
-use operator_core::kinds::{Declared as _, Find, Module, Order};
+use operator_core::kinds::{Declared as _, Find, Module, ModuleRequest};
 use operator_core::policy::Problem;
 use serde_json::Value;
 
 use crate::ctl::files;
-use crate::ctl::messages::read_file;
+use crate::ctl::pub_sub::read_file;
 use crate::manifest_files;
 
 pub(super) struct Source {
@@ -72,7 +72,7 @@ impl Source {
         let given = std::mem::take(&mut object.spec.module);
         object.spec.module.file = Some(String::new());
         let ordered = RefCell::new(None);
-        let module = |order: Order| -> Result<Module, Problem> {
+        let module = |order: ModuleRequest| -> Result<Module, Problem> {
             ordered.replace(Some(order.spec));
             Err(Problem { reason: FETCH_FAILED, message: String::new() })
         };
@@ -88,9 +88,9 @@ impl Source {
     /// Rejects a module that the brokers would not accept for this spec.
     pub(super) fn check(&self, module: &[u8], hooks: Hooks) -> Result<()> {
         if let Some(given) = &self.spec.sha256 {
-            ModuleFacts::check_digest(module, given).map_err(Error::msg)?;
+            ModuleMetadata::check_digest(module, given).map_err(Error::msg)?;
         }
-        let facts = ModuleFacts { hooks: hooks.names(), ..ModuleFacts::default() };
+        let facts = ModuleMetadata { hooks: hooks.names(), ..ModuleMetadata::default() };
         ExtensionRecord::new(&self.spec, facts).check_hooks().map_err(|why| anyhow!("{why}"))
     }
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::broker_admin::BrokerEndpoint;
 use crate::ctl::brokers::Brokers;
-use crate::ctl::output::{Answer, columns, or_dash, relative};
+use crate::ctl::output::{CommandOutput, columns, or_dash, relative};
 use crate::ctl::session::Session;
 use crate::ctl::status::shortened;
 
@@ -42,7 +42,7 @@ pub(in crate::ctl) struct Selection {
 pub(in crate::ctl) async fn dead_letters(
     session: &Session,
     command: &DeadLetterCommand,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     use DeadLetterCommand::{Discard, List, Replay};
     let (List(selection) | Replay(selection) | Discard { selection, .. }) = command;
     let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
@@ -75,7 +75,7 @@ impl Selection {
     }
 }
 
-fn table(list: &DeadLetterList) -> Answer {
+fn table(list: &DeadLetterList) -> CommandOutput {
     let rows = list.letters.iter().cloned().map(|letter| {
         [
             letter.id.to_string(),
@@ -88,7 +88,7 @@ fn table(list: &DeadLetterList) -> Answer {
     });
     let table = columns(["ID", "PUBLISHED", "TOPIC", "PAYLOAD", "ACTION", "REASON"], rows);
     let text = format!("{table}{} of {} dead letters\n", list.letters.len(), list.total);
-    Answer { text, json: json!(list), is_yes: true }
+    CommandOutput { text, json: json!(list), is_yes: true }
 }
 
 /// Repeats the request with a decreasing limit, so a message that fails again is replayed once.
@@ -98,7 +98,7 @@ async fn take(
     mut request: DeadLetterRequest,
     path: &str,
     verb: &str,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     let mut taken = 0;
     let remaining = loop {
         let answer = brokers.ask(broker, path, &request).await;
@@ -117,5 +117,5 @@ async fn take(
         _ => format!("{verb} {taken}; {remaining} remain: try again when the queue has capacity"),
     };
     let json = json!(DeadLettersTaken { taken, remaining });
-    Ok(Answer { is_yes: remaining == 0, ..Answer::done(&line, json) })
+    Ok(CommandOutput { is_yes: remaining == 0, ..CommandOutput::done(&line, json) })
 }

@@ -4,20 +4,24 @@ use anyhow::Result;
 use broker_admin_api::{IntegrationKind, IntegrationState, IntegrationStatus, QueueStatus};
 use serde_json::json;
 
-use crate::ctl::brokers::{Answers, Brokers};
-use crate::ctl::output::{Answer, columns, or_dash, printable, relative, sections};
+use crate::ctl::brokers::{Brokers, Responses};
+use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
 use crate::ctl::session::Session;
 
-pub(super) async fn list(session: &Session) -> Result<Answer> {
+pub(super) async fn list(session: &Session) -> Result<CommandOutput> {
     let brokers = Brokers::of(session, &session.cluster(None).await?).await?;
     let statuses = brokers.statuses().await.into_iter();
-    let Answers { given, missing } = Answers::of(statuses.map(|(_, status)| status))?;
+    let Responses { given, missing } = Responses::of(statuses.map(|(_, status)| status))?;
     missing.iter().for_each(|reason| session.progress.note(reason));
     let mut all = IntegrationStatus::merge(given.iter().flat_map(|status| &status.integrations));
     all.retain(|one| {
         matches!(one.kind, IntegrationKind::Rule | IntegrationKind::Sink | IntegrationKind::Bridge)
     });
-    Ok(Answer { text: text(&all), json: json!({"items": all, "missing": missing}), is_yes: true })
+    Ok(CommandOutput {
+        text: text(&all),
+        json: json!({"items": all, "missing": missing}),
+        is_yes: true,
+    })
 }
 
 fn text(all: &[IntegrationStatus]) -> String {

@@ -11,8 +11,8 @@ use operator_api::{MqttRule, MqttSink};
 use operator_core::kinds::{rule_spec, sink_spec};
 use serde_json::Value;
 
-use crate::ctl::messages::read_file;
 use crate::ctl::platform::Kind;
+use crate::ctl::pub_sub::read_file;
 use crate::ctl::session::Session;
 use crate::ctl::{files, schema};
 use crate::manifest_files;

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::live::Watch;
 use crate::ctl::args;
-use crate::ctl::output::{Answer, yaml};
+use crate::ctl::output::{CommandOutput, yaml};
 use crate::ctl::session::Session;
 
 /// Maximum length of a name derived from a filter.
@@ -32,7 +32,7 @@ pub(in crate::ctl) struct InferArgs {
     timeout: Duration,
 }
 
-pub(super) async fn infer(session: &Session, args: &InferArgs) -> Result<Answer> {
+pub(super) async fn infer(session: &Session, args: &InferArgs) -> Result<CommandOutput> {
     let (cluster, mut messages) = (session.cluster(None).await?, Vec::new());
     let filters = std::slice::from_ref(&args.filter);
     let watch = Watch { filters, count: args.count, time: args.timeout };
@@ -64,7 +64,7 @@ pub(super) async fn infer(session: &Session, args: &InferArgs) -> Result<Answer>
             "versions": [{"version": 1, format: definition}],
         },
     });
-    Ok(Answer { text: yaml(&json)?, json, is_yes: true })
+    Ok(CommandOutput { text: yaml(&json)?, json, is_yes: true })
 }
 
 fn name_of(filter: &str) -> String {

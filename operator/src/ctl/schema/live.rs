@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_admin_api::{WatchRequest, WatchedMessage, path};
-use broker_schema::{Habits, Schemas};
+use broker_schema::{PublishHistory, Schemas};
 use broker_sql::{Message, Properties};
 use futures::future::select_all;
 use mqtt_protocol::topic::{covers, matches, validate_filter};
@@ -17,11 +17,11 @@ use operator_api::latest::MqttCluster;
 use serde::Serialize;
 use serde_json::json;
 
-use super::trial::{Chosen, TestArgs, context, warning_lines, word};
-use crate::ctl::lasting::Lasting;
-use crate::ctl::output::{Answer, columns, sections};
+use super::dry_run::{Chosen, TestArgs, context, warning_lines, word};
+use crate::ctl::failover::FailoverClient;
+use crate::ctl::live_view::View;
+use crate::ctl::output::{CommandOutput, columns, sections};
 use crate::ctl::session::Session;
-use crate::ctl::view::View;
 
 /// A broker allows eight live views per caller.
 const FILTERS_MAX: usize = 8;
@@ -45,7 +45,7 @@ impl Watch<'_> {
         take: impl FnMut(&WatchedMessage, Vec<u8>),
     ) -> Result<u64> {
         let filters = self.widest()?;
-        let brokers = &Lasting::open(session, cluster).await?;
+        let brokers = &FailoverClient::open(session, cluster).await?;
         session.progress.stop();
         let (take, taken, cut) = (&RefCell::new(take), &Cell::new(0), &Cell::new(0));
         let views = filters.iter().enumerate().map(|(at, filter)| {
@@ -115,7 +115,7 @@ struct Tally {
     passed: BTreeMap<(String, u32), u64>,
     groups: BTreeMap<(String, String), Group>,
     /// Keyed by client, because a live view does not distinguish connections.
-    habits: BTreeMap<String, Habits>,
+    habits: BTreeMap<String, PublishHistory>,
 }
 
 impl Tally {
@@ -142,7 +142,8 @@ impl Tally {
             ..Message::default()
         };
         let client = seen.client_id.clone().filter(|_| checks.needs_habits());
-        let habits = client.map(|id| self.habits.entry(id).or_insert_with(|| Habits::new(0)));
+        let habits =
+            client.map(|id| self.habits.entry(id).or_insert_with(|| PublishHistory::new(0)));
         let judgement = checks.judge(&message, &context(), habits);
         self.tried += 1;
         self.failed += u64::from(!judgement.failures.is_empty());
@@ -173,7 +174,7 @@ pub(super) async fn test(
     cluster: &MqttCluster,
     chosen: &Chosen,
     args: &TestArgs,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     let filters = args.topic.as_ref().map_or(&*chosen.filters, std::slice::from_ref);
     let (watch, mut tally) =
         (Watch { filters, count: args.count, time: args.timeout }, Tally::default());
@@ -213,5 +214,5 @@ pub(super) async fn test(
         "tried": tried, "failed": failed, "too_long": too_long, "failures": groups,
         "passed": Vec::from_iter(passed), "warnings": chosen.warnings,
     });
-    Ok(Answer { text, json, is_yes: failed == 0 })
+    Ok(CommandOutput { text, json, is_yes: failed == 0 })
 }

@@ -1,23 +1,23 @@
 //! The `schema` commands: in-process validation tests and broker reports.
 
+mod dry_run;
+mod error_location;
 mod infer;
 mod live;
-mod place;
 mod report;
 mod source;
-mod trial;
 
 pub(super) use source::Source;
 
 use anyhow::Result;
 
-use super::output::Answer;
+use super::output::CommandOutput;
 use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum SchemaCommand {
     /// Validate a schema, and test it on a sample or live messages. Nothing is enforced.
-    Test(Box<trial::TestArgs>),
+    Test(Box<dry_run::TestArgs>),
     /// List the schemas that the brokers enforce, with their counters.
     List,
     /// Show a schema's versions, message counts and recent failures.
@@ -38,15 +38,15 @@ pub(super) enum SchemaCommand {
 pub(super) async fn schema(
     session: impl Future<Output = Result<Session>>,
     command: &SchemaCommand,
-) -> Result<Answer> {
+) -> Result<CommandOutput> {
     if let SchemaCommand::Test(args) = command
         && args.is_offline()
     {
-        return trial::offline(args);
+        return dry_run::offline(args);
     }
     let session = session.await?;
     let answer = match command {
-        SchemaCommand::Test(args) => trial::online(&session, args).await,
+        SchemaCommand::Test(args) => dry_run::online(&session, args).await,
         SchemaCommand::List => report::list(&session).await,
         SchemaCommand::Describe { name } => report::describe(&session, name).await,
         SchemaCommand::Flagged(args) => report::flagged(&session, args).await,

@@ -9,9 +9,11 @@ use broker_schema::format_name;
 use clap::value_parser;
 use serde_json::{Value, json};
 
-use super::trial::word;
+use super::dry_run::word;
 use crate::ctl::brokers::Brokers;
-use crate::ctl::output::{Answer, columns, facts, or_dash, printable, relative, sections, yaml};
+use crate::ctl::output::{
+    CommandOutput, columns, facts, or_dash, printable, relative, sections, yaml,
+};
 use crate::ctl::session::Session;
 use crate::ctl::status::shortened;
 use crate::ctl::trace;
@@ -58,7 +60,7 @@ fn state(schema: &SchemaSummary) -> String {
     })
 }
 
-pub(super) async fn list(session: &Session) -> Result<Answer> {
+pub(super) async fn list(session: &Session) -> Result<CommandOutput> {
     let brokers = brokers(session, None).await?;
     let all: Gathered<SchemaList> = brokers.read(brokers.newest().await?, path::SCHEMAS).await?;
     note_silent(session, &all);
@@ -93,7 +95,7 @@ pub(super) async fn list(session: &Session) -> Result<Answer> {
         true => "no schemas found\n".to_owned(),
         false => sections([columns(heads, rows), notes.collect()]),
     };
-    Ok(Answer { text, json: json!(all), is_yes: true })
+    Ok(CommandOutput { text, json: json!(all), is_yes: true })
 }
 
 pub(super) async fn detail(
@@ -106,7 +108,7 @@ pub(super) async fn detail(
     brokers.ask(brokers.newest().await?, path::SCHEMAS_READ, &request).await
 }
 
-pub(super) async fn describe(session: &Session, name: &str) -> Result<Answer> {
+pub(super) async fn describe(session: &Session, name: &str) -> Result<CommandOutput> {
     let found = detail(session, None, name).await?;
     note_silent(session, &found);
     let SchemaDetail { summary, versions, compatibility, transform, behaviour, .. } = &found.answer;
@@ -144,10 +146,10 @@ pub(super) async fn describe(session: &Session, name: &str) -> Result<Answer> {
         columns(["VERSION", "FORMAT", "STATE", "PASSED", "LAST SEEN"], versions),
         columns(["FAILED", "OUTCOME", "CLIENT", "TOPIC", "REASON"], failures),
     ]);
-    Ok(Answer { text, json: json!(found), is_yes: true })
+    Ok(CommandOutput { text, json: json!(found), is_yes: true })
 }
 
-pub(super) async fn flagged(session: &Session, args: &FlaggedArgs) -> Result<Answer> {
+pub(super) async fn flagged(session: &Session, args: &FlaggedArgs) -> Result<CommandOutput> {
     let brokers = brokers_with(session, None, &args.name).await?;
     let broker = brokers.newest().await?;
     let mut request = FlaggedRequest { name: args.name.clone(), limit: args.limit };
@@ -163,7 +165,7 @@ pub(super) async fn flagged(session: &Session, args: &FlaggedArgs) -> Result<Ans
             }
         };
         let json = json!(DeadLettersTaken { taken, remaining });
-        return Ok(Answer::done(&format!("discarded {taken}"), json));
+        return Ok(CommandOutput::done(&format!("discarded {taken}"), json));
     }
     let list: FlaggedList = brokers.ask(broker, path::FLAGGED_LIST, &request).await?;
     let rows = list.messages.iter().cloned().map(|one| {
@@ -172,11 +174,11 @@ pub(super) async fn flagged(session: &Session, args: &FlaggedArgs) -> Result<Ans
     });
     let table = columns(["ID", "PUBLISHED", "CLIENT", "TOPIC", "PAYLOAD", "REASON"], rows);
     let text = format!("{table}{} of {} flagged messages\n", list.messages.len(), list.total);
-    Ok(Answer { text, json: json!(list), is_yes: true })
+    Ok(CommandOutput { text, json: json!(list), is_yes: true })
 }
 
-pub(super) async fn asyncapi(session: &Session) -> Result<Answer> {
+pub(super) async fn asyncapi(session: &Session) -> Result<CommandOutput> {
     let brokers = brokers(session, None).await?;
     let json: Value = brokers.read(brokers.newest().await?, path::SCHEMAS_ASYNCAPI).await?;
-    Ok(Answer { text: yaml(&json)?, json, is_yes: true })
+    Ok(CommandOutput { text: yaml(&json)?, json, is_yes: true })
 }

@@ -14,10 +14,10 @@ use operator_core::kinds::{config_map_data, schema_spec};
 use operator_core::policy::ProblemReason;
 use serde_json::Value;
 
-use super::place::{Outline, Place};
+use super::error_location::{Outline, Position};
 use super::report;
 use crate::ctl::files;
-use crate::ctl::messages::read_file;
+use crate::ctl::pub_sub::read_file;
 use crate::ctl::session::Session;
 use crate::manifest_files;
 
@@ -178,7 +178,7 @@ impl Source {
         self.find(place).unwrap_or_default()
     }
 
-    fn find(&self, place: impl Fn(&Outline) -> Option<Place>) -> Option<String> {
+    fn find(&self, place: impl Fn(&Outline) -> Option<Position>) -> Option<String> {
         self.files.iter().find_map(|(file, text)| {
             place(&Outline::of(text)).map(|(line, column)| format!("{file}:{line}:{column}: "))
         })

@@ -4,9 +4,9 @@ use broker_admin_api::IntegrationStatus;
 use operator_core::capacity::Bytes;
 use serde_json::json;
 
-use crate::ctl::output::{Answer, columns, or_dash, printable, relative, sections};
+use crate::ctl::output::{CommandOutput, columns, or_dash, printable, relative, sections};
 
-pub(super) fn list(streams: &[IntegrationStatus]) -> Answer {
+pub(super) fn list(streams: &[IntegrationStatus]) -> CommandOutput {
     let problems = streams.iter().filter_map(|one| {
         Some(printable(&format!("{}: {}", one.name, one.problem.as_ref()?)) + "\n")
     });
@@ -14,7 +14,7 @@ pub(super) fn list(streams: &[IntegrationStatus]) -> Answer {
         true => "no streams found\n".to_owned(),
         false => sections([sizes(streams), groups(streams), problems.collect()]),
     };
-    Answer { text, json: json!({"items": streams}), is_yes: true }
+    CommandOutput { text, json: json!({"items": streams}), is_yes: true }
 }
 
 fn sizes(all: &[IntegrationStatus]) -> String {

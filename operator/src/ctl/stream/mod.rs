@@ -12,7 +12,7 @@ use broker_config::stream_address::{AddressError, Start};
 use serde_json::json;
 
 use super::brokers::Brokers;
-use super::output::Answer;
+use super::output::CommandOutput;
 use super::session::Session;
 
 #[derive(Debug, clap::Subcommand)]
@@ -49,7 +49,7 @@ fn start(text: &str) -> Result<String, AddressError> {
     text.parse::<Start>().map(|_| text.to_owned())
 }
 
-pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result<Answer> {
+pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result<CommandOutput> {
     let cluster = session.cluster(None).await?;
     let brokers = Brokers::of(session, &cluster).await?;
     let broker = brokers.newest().await?;
@@ -66,12 +66,12 @@ pub(super) async fn stream(session: &Session, command: &StreamCommand) -> Result
             let moved: StreamGroupStatus =
                 brokers.ask(broker, path::STREAM_GROUPS_REWIND, &request).await?;
             let line = format!("group {} resumes at {to}, with a lag of {}", moved.name, moved.lag);
-            Ok(Answer::done(&line, json!(moved)))
+            Ok(CommandOutput::done(&line, json!(moved)))
         }
         StreamCommand::DeleteGroup(group) => {
             let request = group.among(&streams)?;
             let deleted = brokers.ask(broker, path::STREAM_GROUPS_DELETE, &request).await?;
-            Ok(Answer::done(&format!("deleted group {}", request.group), deleted))
+            Ok(CommandOutput::done(&format!("deleted group {}", request.group), deleted))
         }
     }
 }

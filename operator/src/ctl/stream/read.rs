@@ -8,11 +8,11 @@ use operator_api::latest::MqttCluster;
 use serde_json::json;
 
 use super::start;
-use crate::ctl::lasting::Lasting;
-use crate::ctl::output::{Answer, write_entry};
+use crate::ctl::failover::FailoverClient;
+use crate::ctl::live_view::{POLL_EVERY, poll};
+use crate::ctl::output::{CommandOutput, write_entry};
 use crate::ctl::session::Session;
 use crate::ctl::trace::payload;
-use crate::ctl::view::{POLL_EVERY, poll};
 
 /// The broker's maximum page size.
 const PAGE_MAX: u64 = 1_000;
@@ -43,16 +43,16 @@ pub(super) async fn read(
     session: &Session,
     cluster: &MqttCluster,
     args: &ReadArgs,
-) -> Result<Answer> {
-    let brokers = Lasting::open(session, cluster).await?;
+) -> Result<CommandOutput> {
+    let brokers = FailoverClient::open(session, cluster).await?;
     session.progress.stop();
     tokio::select! {
-        printed = print(session, &brokers, args) => printed.map(|()| Answer::STREAMED),
+        printed = print(session, &brokers, args) => printed.map(|()| CommandOutput::STREAMED),
         never = brokers.keep(session) => match never {},
     }
 }
 
-async fn print(session: &Session, brokers: &Lasting, args: &ReadArgs) -> Result<()> {
+async fn print(session: &Session, brokers: &FailoverClient, args: &ReadArgs) -> Result<()> {
     let wanted = args.count.unwrap_or(u64::MAX);
     let (mut start, mut left, mut told) = (args.start.clone(), wanted, String::new());
     loop {

@@ -10,22 +10,22 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::runtime::reflector::ObjectRef;
 use kube::{Resource as _, ResourceExt as _};
 use operator_api::{MqttBackup, MqttBackupStatus};
-use operator_core::backup::job::{JobRequest, Progress, Work, identities_secret, owned};
+use operator_core::backup::job::{JobKind, JobRequest, Progress, identities_secret, owned};
 use operator_core::backup::{Failure, Identities, Reason, Series, status};
 use operator_core::cluster::names::REPLICAS_MAX;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::super::access_control::{objects, own_secret};
 use super::super::apply::{apply, ensure_controlled_by, write_status};
-use super::super::cluster::brokers::{Prepared, endpoint};
+use super::super::cluster::brokers::{PreparedCluster, endpoint};
 use super::super::cluster::{cluster_secret, data_of};
 use super::super::error::{Error, isolated, kubernetes};
 use super::super::events;
-use super::super::rights::{objects, own_secret};
 use super::super::scope::{ClusterKey, Scope};
 use super::{handover, jobs};
 use crate::backup::archive::pack;
-use crate::backup::job::{Order, Task};
+use crate::backup::job::{JobInput, Task};
 use crate::backup::tasks::BackUp;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -120,7 +120,7 @@ fn ready_cluster(
     scope: &Scope,
     key: &ClusterKey,
     backup: &MqttBackup,
-) -> Result<Prepared, Failure> {
+) -> Result<PreparedCluster, Failure> {
     let cluster = scope.caches.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
     let new = operator_api::MqttClusterStatus::default();
     let cluster = cluster.as_ref().map(|cluster| cluster.status.as_ref().unwrap_or(&new));
@@ -137,7 +137,7 @@ async fn start(
     scope: &Scope,
     key: &ClusterKey,
     backup: &MqttBackup,
-    prepared: Result<Prepared, Failure>,
+    prepared: Result<PreparedCluster, Failure>,
     name: String,
 ) -> Result<(), Failure> {
     let owner = backup.controller_owner_ref(&()).unwrap_or_default();
@@ -166,13 +166,17 @@ async fn start(
             .collect(),
     });
     let image = &*scope.caches.backups.image;
-    let order = json!(Order::new(spec, task)).to_string();
-    let work = Work::BackUp { parts: secrets.len() };
+    let order = json!(JobInput::new(spec, task)).to_string();
+    let work = JobKind::BackUp { parts: secrets.len() };
     let request = JobRequest { cluster, owner, name, work, spec, image, order };
     Ok(jobs::start(scope, &request).await?)
 }
 
-fn identities(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Result<Identities, Failure> {
+fn identities(
+    scope: &Scope,
+    key: &ClusterKey,
+    prepared: &PreparedCluster,
+) -> Result<Identities, Failure> {
     let objects = objects(scope, key);
     let users = objects.users.iter().filter_map(|user| {
         let secret = scope.caches.own_secrets.get(&own_secret(user))?;

@@ -11,14 +11,14 @@ use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, ResourceExt as _};
 use operator_api::latest::MqttCluster;
 use operator_core::backup::job::{PART_ENTRY, PARTS_MAX, handover_secret, owned};
-use operator_core::backup::{Failure, Handover, Reason};
+use operator_core::backup::{Failure, IdentityImport, Reason};
 use operator_core::cluster::ValidatedCluster;
 use operator_core::cluster::build::owner_reference;
 use operator_core::cluster::names::{INSTANCE_LABEL, MANAGER};
 use parking_lot::Mutex;
 
 use super::super::apply::{delete, ensure_controlled_by};
-use super::super::cluster::brokers::Prepared;
+use super::super::cluster::brokers::PreparedCluster;
 use super::super::cluster::data_of;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
@@ -32,7 +32,7 @@ const PART_BYTES: usize = 768 << 10;
 const CLAIMS_ENTRY: &str = "claims";
 
 /// A handover, with the version of its first Secret.
-type Versioned = (String, Option<Arc<Handover>>);
+type Versioned = (String, Option<Arc<IdentityImport>>);
 
 /// The handovers that were read, by their first Secret.
 pub(super) type Unpacked = Arc<Mutex<HashMap<ObjectRef<Secret>, Versioned>>>;
@@ -85,7 +85,7 @@ pub(crate) async fn write(
     client: &Client,
     namespace: &str,
     cluster: &OwnerReference,
-    handover: &Handover,
+    handover: &IdentityImport,
 ) -> Result<(), Failure> {
     put(client, namespace, cluster, split(&pack(handover), metadata(namespace, cluster))?).await
 }
@@ -121,12 +121,12 @@ fn joined(secrets: &[Arc<Secret>]) -> Vec<u8> {
 async fn record(
     scope: &Scope,
     cluster: &ValidatedCluster,
-    handover: &Handover,
+    handover: &IdentityImport,
 ) -> Result<(), Failure> {
     let (client, namespace, owner) =
         (&scope.kube_client, &cluster.namespace, owner_reference(cluster));
     let packed = handover.is_open().then(|| joined(&secrets(scope, cluster)));
-    let Some((first, packed)) = packed.and_then(|all| Some((unpack::<Handover>(&all)?, all)))
+    let Some((first, packed)) = packed.and_then(|all| Some((unpack::<IdentityImport>(&all)?, all)))
     else {
         return write(client, namespace, &owner, handover).await;
     };
@@ -139,7 +139,10 @@ async fn record(
 }
 
 /// The handover of a cluster, or its receipt.
-pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Option<Arc<Handover>> {
+pub(in super::super) fn find(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+) -> Option<Arc<IdentityImport>> {
     let first = ObjectRef::new(&handover_secret(&cluster.name, 0)).within(&cluster.namespace);
     let version = format!("{} {}", cluster.uid, scope.caches.own_secrets.version(&first)?);
     let mut known = scope.caches.backups.handovers.lock();
@@ -148,7 +151,7 @@ pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Optio
     }
     let secrets = secrets(scope, cluster);
     let claims = secrets.first().and_then(|first| unpack(data_of(first).get(CLAIMS_ENTRY)?));
-    let handover = unpack(&joined(&secrets)).map(|first: Handover| match claims {
+    let handover = unpack(&joined(&secrets)).map(|first: IdentityImport| match claims {
         Some(claims) => Arc::new(first.after(claims)),
         None => Arc::new(first),
     });
@@ -162,7 +165,10 @@ pub(in super::super) fn find(scope: &Scope, cluster: &ValidatedCluster) -> Optio
 
 /// The handover that supplies users' credentials, once its CA is active. This keeps restored
 /// certificates valid, and stops a Secret without the CA's key from setting passwords.
-pub(in super::super) fn for_users(scope: &Scope, prepared: &Prepared) -> Option<Arc<Handover>> {
+pub(in super::super) fn for_users(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+) -> Option<Arc<IdentityImport>> {
     let cluster = &prepared.cluster;
     let keeps_own_authority = cluster.awaits_backup && cluster.authority_secret.is_some();
     find(scope, cluster).filter(|handover| handover.is_open()).filter(|handover| {
@@ -175,7 +181,7 @@ pub(in super::super) async fn settle(
     scope: &Scope,
     object: &MqttCluster,
     cluster: &ValidatedCluster,
-    handover: &Handover,
+    handover: &IdentityImport,
 ) {
     let note = handover.summary();
     match record(scope, cluster, handover).await {

@@ -5,13 +5,13 @@ use kube::{Resource, ResourceExt as _};
 use operator_api::backup::Destination;
 use operator_api::kinds::Namespaced;
 use operator_core::backup::Failure;
-use operator_core::backup::job::{self, JobRequest, Progress, Work};
+use operator_core::backup::job::{self, JobKind, JobRequest, Progress};
 use serde::de::DeserializeOwned;
 
 use super::super::apply::{apply, delete};
 use super::super::error::Error;
 use super::super::scope::Scope;
-use super::remote;
+use super::manual;
 
 fn is_owned_by(object: &impl Resource, owner: &impl Resource) -> bool {
     object.owner_references().iter().any(|one| Some(&one.uid) == owner.meta().uid.as_ref())
@@ -39,13 +39,13 @@ pub(super) async fn admit(
         return Ok(());
     };
     // The cache has only the operator's own accounts.
-    job::admit(s3, name, remote::get(&scope.kube_client, namespace, name).await?.as_ref())
+    job::admit(s3, name, manual::get(&scope.kube_client, namespace, name).await?.as_ref())
 }
 
 /// Creates a Job, after the objects that grant it access.
 pub(super) async fn start(scope: &Scope, request: &JobRequest<'_>) -> Result<(), Error> {
     let caches = &scope.caches;
-    if request.work == Work::Fetch {
+    if request.work == JobKind::Fetch {
         let (account, role, binding) = job::account(request);
         ensure(scope, &caches.service_accounts, account).await?;
         ensure(scope, &caches.roles, role).await?;

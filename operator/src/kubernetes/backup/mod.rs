@@ -3,11 +3,11 @@
 //!
 //! Nothing else waits for these caches: their CRD or RBAC rules may not be installed yet.
 
+pub(super) mod bootstrap;
 mod controller;
-pub(super) mod founding;
 pub(crate) mod handover;
 mod jobs;
-pub(crate) mod remote;
+pub(crate) mod manual;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

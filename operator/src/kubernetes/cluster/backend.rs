@@ -19,8 +19,8 @@ use super::super::backup::handover;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
-use super::{given_secret, kept_authority, report, volumes};
-use crate::pass::{Age, Backend, Content, Event, Pass, loss_told};
+use super::{ca_retention, given_secret, report, volumes};
+use crate::reconcile::{Backend, Content, Event, Freshness, Reconcile, loss_told};
 
 /// API server access for one reconcile of one cluster.
 pub(super) struct ApiServer<'a> {
@@ -40,9 +40,9 @@ pub(super) fn begin<'a>(
     key: &'a ClusterKey,
     object: &'a MqttCluster,
     cluster: &'a ValidatedCluster,
-) -> Pass<'a, ApiServer<'a>> {
+) -> Reconcile<'a, ApiServer<'a>> {
     let newest = scope.caches.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace));
-    Pass {
+    Reconcile {
         backend: ApiServer {
             scope,
             key,
@@ -61,7 +61,7 @@ pub(super) fn begin<'a>(
 
 impl ApiServer<'_> {
     fn cached(&self, name: &str) -> Option<Arc<Secret>> {
-        kept_authority::cached(self.scope, self.key, name)
+        ca_retention::cached(self.scope, self.key, name)
     }
 }
 
@@ -76,16 +76,16 @@ impl Backend for ApiServer<'_> {
         cluster_secret(self.scope, self.cluster, name).as_deref().map(data_of)
     }
 
-    async fn read(&self, name: &str, age: Age) -> Result<Option<SecretData>, Error> {
+    async fn read(&self, name: &str, age: Freshness) -> Result<Option<SecretData>, Error> {
         let namespace = &self.key.namespace;
         let mut found = self.cached(name);
         // The cache may lack a Secret that was just written.
-        if found.is_none() || age == Age::Fresh {
+        if found.is_none() || age == Freshness::Fresh {
             let live = self.scope.api::<Secret>(namespace).get_opt(name).await;
             found = live.map_err(kubernetes::<Secret>("read", namespace, name))?.map(Arc::new);
         }
         if let Some(found) = &found
-            && !kept_authority::is_left(self.scope, self.key, self.cluster, found)
+            && !ca_retention::is_left(self.scope, self.key, self.cluster, found)
         {
             ensure_controlled_by(&**found, &self.cluster.uid)?;
         }
@@ -108,14 +108,14 @@ impl Backend for ApiServer<'_> {
             Content::Leaf(data) => secret("kubernetes.io/tls", data),
             Content::Copies(data) => secret("Opaque", data),
             Content::Authority(authority) => {
-                let owners = kept_authority::volumes_of(scope, key, cluster, authority).await?;
+                let owners = ca_retention::volumes_of(scope, key, cluster, authority).await?;
                 let wanted = secret("Opaque", &authority.secret_data());
-                return kept_authority::store(scope, cluster, wanted, owners, live).await;
+                return ca_retention::store(scope, cluster, wanted, owners, live).await;
             }
             Content::EnrolmentCa(data) => {
-                let owners = kept_authority::keeper_of(scope, cluster, live).into_iter().collect();
+                let owners = ca_retention::keeper_of(scope, cluster, live).into_iter().collect();
                 let wanted = secret("Opaque", data);
-                return kept_authority::store(scope, cluster, wanted, owners, live).await;
+                return ca_retention::store(scope, cluster, wanted, owners, live).await;
             }
         };
         apply(scope, &wanted, live).await.map(drop)
@@ -125,10 +125,10 @@ impl Backend for ApiServer<'_> {
         let Self { scope, key, cluster, .. } = *self;
         // A predecessor's Secret is obsolete once this cluster has stored its CAs.
         let inherited = || {
-            let retained = kept_authority::retained_external(scope, key, cluster)?;
+            let retained = ca_retention::retained_external(scope, key, cluster)?;
             let own = cluster_secret(scope, cluster, &cluster.names.ca_secret())?;
             let is_it = retained.metadata.name.as_deref() == Some(name);
-            (is_it && kept_authority::trusts_root_of(&own, &retained)).then_some(retained)
+            (is_it && ca_retention::trusts_root_of(&own, &retained)).then_some(retained)
         };
         let Some(secret) = cluster_secret(scope, cluster, name).or_else(inherited) else {
             return Ok(());
@@ -136,8 +136,8 @@ impl Backend for ApiServer<'_> {
         // The enrolment CA needs its new owner first, or it would be garbage-collected with the
         // cluster. A later reconcile observes that owner, and deletes this Secret.
         let enrolment = cluster.names.enrolment_ca_secret();
-        if kept_authority::owns_enrolment_ca(scope, key, cluster, &secret)
-            && let Some(data) = self.read(&enrolment, Age::Fresh).await?
+        if ca_retention::owns_enrolment_ca(scope, key, cluster, &secret)
+            && let Some(data) = self.read(&enrolment, Freshness::Fresh).await?
         {
             return self.write(&enrolment, Content::EnrolmentCa(&data)).await;
         }
@@ -192,9 +192,7 @@ impl Backend for ApiServer<'_> {
     }
 
     fn retained_external_ca(&self) -> Option<SecretData> {
-        kept_authority::retained_external(self.scope, self.key, self.cluster)
-            .as_deref()
-            .map(data_of)
+        ca_retention::retained_external(self.scope, self.key, self.cluster).as_deref().map(data_of)
     }
 
     fn has_volumes_of_a_ca(&self) -> bool {

@@ -13,13 +13,13 @@ use parking_lot::Mutex;
 
 use super::super::error::Error;
 use super::super::scope::{AdminFactory, ClusterKey, Scope};
-use super::{cluster_secret, data_of, dereference};
+use super::{cluster_secret, data_of, lookup};
 use crate::broker_admin::{AdminIdentity, BrokerAdmin, BrokerEndpoint};
-use crate::pass::{Certificates, authority_secret};
+use crate::reconcile::{Certificates, authority_secret};
 
 /// A cluster with a valid spec and issued certificates.
 #[derive(Clone)]
-pub(crate) struct Prepared {
+pub(crate) struct PreparedCluster {
     /// The cluster.
     pub cluster: Arc<ValidatedCluster>,
     /// Its CAs; without keys while those are unusable.
@@ -33,7 +33,7 @@ pub(crate) struct Prepared {
 pub(crate) struct Brokers {
     factory: AdminFactory,
     clusters: Store<MqttCluster>,
-    prepared: Mutex<HashMap<ClusterKey, Prepared>>,
+    prepared: Mutex<HashMap<ClusterKey, PreparedCluster>>,
 }
 
 impl Brokers {
@@ -45,7 +45,7 @@ impl Brokers {
 
     /// Returns the prepared cluster, ignoring any earlier cluster of the same name.
     #[must_use]
-    pub(crate) fn get(&self, key: &ClusterKey) -> Option<Prepared> {
+    pub(crate) fn get(&self, key: &ClusterKey) -> Option<PreparedCluster> {
         let cluster = self.clusters.get(&ObjectRef::new(&key.name).within(&key.namespace))?;
         let prepared = self.prepared.lock().get(key).cloned()?;
         let cluster_id = cluster.status.as_ref().and_then(|status| status.cluster_id.as_ref());
@@ -69,7 +69,7 @@ impl Brokers {
         key: &ClusterKey,
         cluster: &Arc<ValidatedCluster>,
         certificates: &Certificates<Error>,
-    ) -> Result<Prepared, Error> {
+    ) -> Result<PreparedCluster, Error> {
         let missing = || Error::NotPrepared { cluster: cluster.name.clone() };
         let authority = certificates.authority.clone().ok_or_else(missing)?;
         let mut all = self.prepared.lock();
@@ -86,7 +86,8 @@ impl Brokers {
             (None, Some(before)) => before.client(),
             (None, None) => return Err(missing()),
         };
-        let prepared = Prepared { cluster: Arc::clone(cluster), authority, admin, certificate };
+        let prepared =
+            PreparedCluster { cluster: Arc::clone(cluster), authority, admin, certificate };
         all.insert(key.clone(), prepared.clone());
         Ok(prepared)
     }
@@ -105,7 +106,7 @@ impl Brokers {
     }
 }
 
-impl Prepared {
+impl PreparedCluster {
     fn client(&self) -> (Arc<dyn BrokerAdmin>, SecretData) {
         (Arc::clone(&self.admin), self.certificate.clone())
     }
@@ -120,7 +121,7 @@ pub(super) fn prepare_access_control(
 ) -> Option<()> {
     let status =
         object.status.as_ref().filter(|it| it.founded && scope.brokers.get(key).is_none())?;
-    let facts = dereference::facts(scope, object, status.cluster_id.clone()?);
+    let facts = lookup::facts(scope, object, status.cluster_id.clone()?);
     let cluster = Arc::new(for_access_control(object, &facts)?);
     let read = |name: String| cluster_secret(scope, &cluster, &name).as_deref().map(data_of);
     let authority = Authority::from_secret_data(&read(authority_secret(&cluster))?)?;

@@ -12,7 +12,7 @@ use operator_core::cluster::names::MANAGER;
 use operator_core::cluster::new_cluster_id;
 use operator_core::cluster::volumes::identity;
 
-use super::super::Stored;
+use super::super::RawObject;
 use super::super::error::{Error, kubernetes};
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
@@ -48,8 +48,8 @@ pub(super) async fn issue(
     issued.status = Some(MqttClusterStatus { cluster_id: Some(cluster_id), ..before });
     // The observed resourceVersion makes this fail if an ID exists that is not cached yet.
     let params = PostParams { field_manager: Some(MANAGER.into()), ..PostParams::default() };
-    let api = Stored::api::<MqttCluster>(&scope.kube_client, Some(&namespace));
-    match api.replace_status(&name, &params, &Stored::new(serde_json::json!(issued))).await {
+    let api = RawObject::api::<MqttCluster>(&scope.kube_client, Some(&namespace));
+    match api.replace_status(&name, &params, &RawObject::new(serde_json::json!(issued))).await {
         Ok(_) => {
             scope.metrics.writes.with_label_values(&["MqttCluster/status"]).inc();
             if let Some(note) = taken_up {

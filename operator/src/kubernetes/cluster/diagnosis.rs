@@ -5,16 +5,16 @@ use operator_api::latest::MqttCluster;
 use operator_core::diagnosis::{Evidence, Findings};
 use operator_core::rollout::Observed;
 
-use super::super::rights;
+use super::super::access_control;
 use super::super::scope::{ClusterKey, Scope};
-use super::brokers::{Prepared, endpoint};
+use super::brokers::{PreparedCluster, endpoint};
 
 /// Sends the brokers the diagnosis of the cluster's `status` and of its objects.
 pub(super) async fn tell(
     scope: &Scope,
     key: &ClusterKey,
     (object, status): (&MqttCluster, &MqttClusterStatus),
-    prepared: &Prepared,
+    prepared: &PreparedCluster,
     brokers: &[Observed],
 ) {
     let (cluster, now) = (&prepared.cluster, scope.now());
@@ -32,7 +32,7 @@ pub(super) async fn tell(
 }
 
 fn findings(scope: &Scope, key: &ClusterKey, evidence: &Evidence) -> Findings {
-    let (mut findings, objects) = (Findings::of(evidence), rights::objects(scope, key));
+    let (mut findings, objects) = (Findings::of(evidence), access_control::objects(scope, key));
     for user in &objects.users {
         findings.add_user(user, user.status.as_ref());
     }

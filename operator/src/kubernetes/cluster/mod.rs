@@ -1,4 +1,4 @@
-//! The MqttCluster controller: runs the steps of [`crate::pass`] with brokers as pods. IO.
+//! The MqttCluster controller: runs the steps of [`crate::reconcile`] with brokers as pods. IO.
 //!
 //! Each reconcile starts from the observed state and executes at most one disruptive step.
 
@@ -12,39 +12,39 @@ use operator_api::latest::MqttCluster;
 use operator_api::{MqttClusterStatus, MqttUser};
 use operator_core::cluster::build::{self, BuildFacts};
 use operator_core::cluster::configuration::{Placement, render};
-use operator_core::cluster::{Problem, refused};
+use operator_core::cluster::{Problem, failure_status};
 use operator_core::membership;
 
+use super::access_control;
 use super::apply::Applied;
-use super::backup::founding::Founding;
+use super::backup::bootstrap::RestoreState;
 use super::error::{Error, isolated};
-use super::rights;
 use super::scope::{ClusterKey, Scope};
-use crate::pass::{Certificates, Pass};
+use crate::reconcile::{Certificates, Reconcile};
 
-mod act;
 mod apply;
 mod backend;
+mod blockers;
 pub(super) mod brokers;
+mod ca_retention;
+pub(super) mod certificate_orders;
 mod cluster_id;
-mod dereference;
 mod diagnosis;
-mod hindrance;
-mod in_force;
-mod kept_authority;
-mod mounted;
+mod effective_spec;
+mod execute;
+mod lookup;
+mod mounts;
 pub(super) mod observe;
-pub(super) mod orders;
 mod plan;
 mod report;
 mod volumes;
 
-use act::Acted;
 use backend::ApiServer;
 pub(crate) use backend::{cluster_secret, data_of};
-use brokers::Prepared;
-pub(super) use dereference::given_secret;
-use in_force::InForce;
+use brokers::PreparedCluster;
+use effective_spec::EffectiveSpec;
+use execute::StepResult;
+pub(super) use lookup::given_secret;
 use plan::Plan;
 
 /// The requeue delay after a step, which lets the caches catch up.
@@ -88,7 +88,8 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
     let before = cluster.status.clone().unwrap_or_default();
     let Some(cluster) = &scope.complete(cluster) else {
         brokers::prepare_access_control(scope, &key, cluster);
-        let after = refused::invalid(cluster, Problem::unreadable(cluster).as_slice(), scope.now());
+        let after =
+            failure_status::invalid(cluster, Problem::unreadable(cluster).as_slice(), scope.now());
         report::write(scope, cluster, &before, &after).await?;
         return Ok(Action::requeue(INVALID));
     };
@@ -96,17 +97,20 @@ async fn accept(cluster: &Arc<MqttCluster>, scope: &Scope) -> Result<Action, Err
         return cluster_id::issue(scope, &key, cluster).await;
     };
     let now = scope.now();
-    let (in_force, alarms) = match orders::find_in_force(scope, &key, cluster, cluster_id).await {
-        Ok(found) => found,
-        Err(problems) => {
-            brokers::prepare_access_control(scope, &key, cluster);
-            let after = refused::invalid(cluster, &problems, now);
-            report::write(scope, cluster, &before, &after).await?;
-            scope.backoff.succeeded(&key.to_string());
-            return Ok(Action::requeue(orders::pause(&problems).unwrap_or(INVALID)));
-        }
-    };
-    let founding = Founding::advance(scope, cluster, &in_force.cluster).await?;
+    let (in_force, alarms) =
+        match certificate_orders::find_in_force(scope, &key, cluster, cluster_id).await {
+            Ok(found) => found,
+            Err(problems) => {
+                brokers::prepare_access_control(scope, &key, cluster);
+                let after = failure_status::invalid(cluster, &problems, now);
+                report::write(scope, cluster, &before, &after).await?;
+                scope.backoff.succeeded(&key.to_string());
+                return Ok(Action::requeue(
+                    certificate_orders::pause(&problems).unwrap_or(INVALID),
+                ));
+            }
+        };
+    let founding = RestoreState::advance(scope, cluster, &in_force.cluster).await?;
     if founding.is_blocking {
         report::write(scope, cluster, &before, &founding.explain(before.clone(), cluster, now))
             .await?;
@@ -120,9 +124,9 @@ async fn run(
     scope: &Scope,
     key: &ClusterKey,
     object: &MqttCluster,
-    in_force: InForce,
+    in_force: EffectiveSpec,
     alarms: Vec<String>,
-    founding: &Founding,
+    founding: &RestoreState,
 ) -> Result<Action, Error> {
     let cluster = Arc::clone(&in_force.cluster);
     let mut pass = backend::begin(scope, key, object, &cluster);
@@ -135,7 +139,7 @@ async fn run(
         Err(problem) => {
             let mut after = before.clone();
             let problems = report::messages(&certificates.problems, Some(&problem));
-            refused::refuse_certificates(&mut after, &problems, generation, now);
+            failure_status::refuse_certificates(&mut after, &problems, generation, now);
             if certificates.problems.iter().any(Error::is_lost_ca) {
                 operator_core::condition::stall(&mut after.conditions);
                 operator_core::condition::keep_transition_times(
@@ -152,26 +156,26 @@ async fn run(
     let brokers = observe::observe(scope, key, &prepared).await;
     let applied = apply_objects(&pass, &prepared, &in_force, &brokers, copied).await;
 
-    let users = || rights::objects(scope, key).users;
-    let issued = |user: &MqttUser, reason| rights::certificates(scope, user, reason);
+    let users = || access_control::objects(scope, key).users;
+    let issued = |user: &MqttUser, reason| access_control::certificates(scope, user, reason);
     let rotation = pass.rotate(&certificates, &brokers, users, issued).await;
     certificates.problems.extend(rotation.problem);
     let is_rotating = rotation.is_due || !rotation.behind.is_empty();
-    mounted::refresh_certificates(scope, &cluster, rotation.behind).await;
+    mounts::refresh_certificates(scope, &cluster, rotation.behind).await;
     scope.rights.wake_if_new(key, &cluster);
 
     let plan = Plan::make(scope, key, &cluster, &before, brokers, applied.is_set_applied);
     let Some(plan) = plan else { return Ok(Action::requeue(Duration::ZERO)) };
     let founded = before.founded || plan.membership == membership::Step::RecordFounded;
-    let acted = act::act(scope, object, &prepared, &plan).await;
-    let is_evening_out = act::even_out(scope, object, &prepared, &plan).await;
+    let acted = execute::act(scope, object, &prepared, &plan).await;
+    let is_evening_out = execute::even_out(scope, object, &prepared, &plan).await;
 
-    let hindrance = hindrance::find(scope, key, &cluster, &plan.brokers).await;
+    let hindrance = blockers::find(scope, key, &cluster, &plan.brokers).await;
     let problems =
         report::Problems { in_force, certificates: certificates.problems, applied, hindrance };
     let base = MqttClusterStatus { founded, authority: rotation.report, ..before.clone() };
     let mut after = founding.explain(problems.status(&plan, object, &base, now), object, now);
-    let outlook = dereference::outlook(scope, key, object, &cluster, now);
+    let outlook = lookup::outlook(scope, key, object, &cluster, now);
     scope.metrics.note_certificates(&key.namespace, &key.name, &outlook);
     pass.backend.passing = plan.passing(&before, &after);
     pass.report(&mut after, &outlook).await?;
@@ -190,15 +194,15 @@ async fn run(
 }
 
 /// Issues certificates for all desired or running brokers, and deletes those of other brokers.
-async fn issue(pass: &Pass<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certificates<Error> {
+async fn issue(pass: &Reconcile<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certificates<Error> {
     let (scope, key, cluster) = (pass.backend.scope, pass.backend.key, pass.cluster);
-    let brokers = dereference::running(scope, key, cluster).max(cluster.replicas);
+    let brokers = lookup::running(scope, key, cluster).max(cluster.replicas);
     // A cleanup may have deleted the ConfigMap too.
     let prepared = || scope.brokers.get(key).map(|prepared| prepared.authority);
-    let recall = || mounted::authority_in_force(scope, cluster).or_else(prepared);
+    let recall = || mounts::authority_in_force(scope, cluster).or_else(prepared);
     let mut made = pass.issue(brokers, recall).await;
     if made.authority.is_some() {
-        made.problems.extend(mounted::forget_peers(scope, key, cluster, brokers).await.err());
+        made.problems.extend(mounts::forget_peers(scope, key, cluster, brokers).await.err());
     }
     let outside = alarms.into_iter().chain(pass.refused_copies());
     made.problems.extend(outside.map(|problem| Error::OutsideCertificate { problem }));
@@ -208,7 +212,7 @@ async fn issue(pass: &Pass<'_, ApiServer<'_>>, alarms: Vec<String>) -> Certifica
 /// The reconcile results that determine the requeue delay.
 #[derive(Clone, Copy)]
 struct Ended {
-    acted: Acted,
+    acted: StepResult,
     /// An API server request failed.
     is_refused: bool,
     /// No broker operation is in progress.
@@ -222,25 +226,25 @@ struct Ended {
 impl Ended {
     /// The requeue delay.
     fn pause(self, scope: &Scope, key: &str) -> Duration {
-        if self.acted != Acted::Failed && !self.is_refused {
+        if self.acted != StepResult::Failed && !self.is_refused {
             scope.backoff.succeeded(key);
         }
         match self.acted {
-            Acted::Step => NEXT_STEP,
-            Acted::Failed => scope.backoff.next(key),
-            Acted::Nothing if self.is_refused && self.is_settled => scope.backoff.next(key),
-            Acted::Nothing if self.is_refused => scope.backoff.next(key).min(BUSY_REFUSED),
-            Acted::Nothing if self.is_written => NEXT_STEP,
-            Acted::Nothing if self.is_at_rest => AT_REST,
-            Acted::Nothing => BUSY,
+            StepResult::Step => NEXT_STEP,
+            StepResult::Failed => scope.backoff.next(key),
+            StepResult::Nothing if self.is_refused && self.is_settled => scope.backoff.next(key),
+            StepResult::Nothing if self.is_refused => scope.backoff.next(key).min(BUSY_REFUSED),
+            StepResult::Nothing if self.is_written => NEXT_STEP,
+            StepResult::Nothing if self.is_at_rest => AT_REST,
+            StepResult::Nothing => BUSY,
         }
     }
 }
 
 async fn apply_objects(
-    pass: &Pass<'_, ApiServer<'_>>,
-    prepared: &Prepared,
-    in_force: &InForce,
+    pass: &Reconcile<'_, ApiServer<'_>>,
+    prepared: &PreparedCluster,
+    in_force: &EffectiveSpec,
     brokers: &[operator_core::rollout::Observed],
     copied: Result<(), Error>,
 ) -> apply::Outcome {
@@ -259,16 +263,16 @@ async fn apply_objects(
     let authority = &prepared.authority;
     let is_founded = pass.object.status.as_ref().is_some_and(|status| status.founded);
     let facts = BuildFacts {
-        replicas: dereference::replicas(scope, key, cluster, is_founded, brokers),
+        replicas: lookup::replicas(scope, key, cluster, is_founded, brokers),
         configuration,
-        trust: mounted::trust(authority),
+        trust: mounts::trust(authority),
         accepted: in_force.record.clone(),
-        existing_volume_size: dereference::volume_size(scope, cluster),
-        has_default_requests: dereference::has_default_requests(scope, cluster),
+        existing_volume_size: lookup::volume_size(scope, cluster),
+        has_default_requests: lookup::has_default_requests(scope, cluster),
     };
     let mut outcome = apply::apply(scope, cluster, build::build(cluster, &facts)).await;
     match pass.copy_for_integrations(&scope.rights.copies(key)).await {
-        Ok(()) => mounted::refresh_copies(scope, cluster).await,
+        Ok(()) => mounts::refresh_copies(scope, cluster).await,
         Err(problem) => outcome.problems.push(problem),
     }
     volumes::bring_up_to_date(scope, key, cluster, authority, brokers, &mut outcome).await;

@@ -10,7 +10,7 @@ use operator_core::cluster::names::{REPLICAS_MAX, VERSION_ANNOTATION};
 use operator_core::rollout::{Instance, Observed, PULL_FAILURES, Readiness};
 
 use super::super::scope::{ClusterKey, Scope};
-use super::brokers::{Prepared, endpoint};
+use super::brokers::{PreparedCluster, endpoint};
 
 /// The label that identifies a pod's StatefulSet revision.
 const REVISION_LABEL: &str = "controller-revision-hash";
@@ -19,7 +19,11 @@ const FAILURES: [&str; 3] =
     ["CrashLoopBackOff", "CreateContainerConfigError", "CreateContainerError"];
 
 /// Every broker that runs or should run, by ordinal.
-pub(super) async fn observe(scope: &Scope, key: &ClusterKey, prepared: &Prepared) -> Vec<Observed> {
+pub(super) async fn observe(
+    scope: &Scope,
+    key: &ClusterKey,
+    prepared: &PreparedCluster,
+) -> Vec<Observed> {
     let cluster = &prepared.cluster;
     let pod = |ordinal: u16| {
         let name = cluster.names.broker(ordinal);

@@ -5,13 +5,15 @@ use kube::runtime::reflector::ObjectRef;
 use operator_api::MqttClusterStatus;
 use operator_core::capacity::queues_fit_in;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::cluster::passing::Course;
-use operator_core::cluster::retention::gate_bootstrap;
+use operator_core::cluster::ca_retention::gate_bootstrap;
 use operator_core::cluster::status::{self, PolicyState, StatusInput, kubernetes_endpoints};
-use operator_core::cluster::volumes::{Obstacles, larger_than_wanted};
+use operator_core::cluster::transient::StatusTransition;
+use operator_core::cluster::volumes::{BlockingVolumes, larger_than_wanted};
 use operator_core::condition::{Finding, set_conditions};
 use operator_core::membership::{self, Desired};
-use operator_core::rollout::{Decision, NextStep, Observed, Situation, WaitReason, Wanted};
+use operator_core::rollout::{
+    Decision, NextStep, Observed, RolloutInput, RolloutTarget, WaitReason,
+};
 
 use super::super::scope::{ClusterKey, Scope};
 use super::observe::wanted_template;
@@ -20,12 +22,12 @@ use super::volumes;
 /// The observed state and the planners' decisions.
 pub(super) struct Plan {
     pub(super) brokers: Vec<Observed>,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: RolloutTarget,
     pub(super) membership: membership::Step,
     pub(super) rollout: Decision,
     policy: PolicyState,
     /// Volumes that keep brokers from starting.
-    pub(super) obstacles: Option<Obstacles>,
+    pub(super) obstacles: Option<BlockingVolumes>,
     /// The message for volumes that are larger than the spec requests.
     pub(super) larger_volumes: Option<String>,
     /// Whether queues fit into a memory limit that only the pods have.
@@ -59,7 +61,7 @@ impl Plan {
         let mut membership = gate_bootstrap(step, cluster, &known, &claims);
         let policy = scope.rights.policy_state(key);
         let template = wanted_template(scope, cluster).filter(|_| is_applied);
-        let wanted = Wanted {
+        let wanted = RolloutTarget {
             brokers: usize::from(cluster.replicas),
             version: cluster.version.clone(),
             template: template.clone().unwrap_or_default(),
@@ -71,7 +73,7 @@ impl Plan {
         let mut rollout = scope.settings.fleet.with(key, &cluster.uid, |history, others| {
             let (wanted, observed, is_obstructed) = (&wanted, &*brokers, obstacles.is_some());
             let situation =
-                Situation { cluster, before, wanted, observed, others, is_obstructed, now };
+                RolloutInput { cluster, before, wanted, observed, others, is_obstructed, now };
             if !can_roll {
                 let message = "the StatefulSet or the policy is being updated".into();
                 let wait = NextStep::Wait { reason: WaitReason::BrokerNotSettled, message };
@@ -123,7 +125,7 @@ impl Plan {
         after: &MqttClusterStatus,
     ) -> Vec<String> {
         let Self { brokers, membership, rollout, policy, .. } = self;
-        Course { before, after, brokers, membership, rollout, policy }.passing()
+        StatusTransition { before, after, brokers, membership, rollout, policy }.passing()
     }
 
     /// Builds the status from this plan.

@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use operator_api::latest::MqttCluster;
 use operator_api::{Condition, MqttClusterStatus};
 use operator_core::capacity::QUEUES_FIT;
-use operator_core::cluster::hindrance::POD_NOT_CREATED;
-use operator_core::cluster::refused;
+use operator_core::cluster::failure_status;
 use operator_core::cluster::status::{add_to_ready, differs_beyond_counters};
+use operator_core::cluster::workload_faults::POD_NOT_CREATED;
 use operator_core::condition::{Finding, is_stalled, keep_transition_times, set_conditions, stall};
 use operator_core::expiry::CERTIFICATES_RENEWED;
 
@@ -17,7 +17,7 @@ use super::super::error::Error;
 use super::super::events;
 use super::super::scope::{ClusterKey, Scope};
 use super::apply::Outcome;
-use super::in_force::InForce;
+use super::effective_spec::EffectiveSpec;
 use super::plan::Plan;
 
 /// How often client counts are written when nothing else changes.
@@ -26,7 +26,7 @@ const COUNTERS_EVERY: Duration = Duration::from_secs(60);
 /// A cluster's reconcile problems, other than the planners' waits.
 pub(super) struct Problems {
     /// The effective spec, and why the latest one was rejected.
-    pub(super) in_force: InForce,
+    pub(super) in_force: EffectiveSpec,
     /// Certificate errors.
     pub(super) certificates: Vec<Error>,
     /// Objects that could not be applied.
@@ -78,18 +78,24 @@ impl Problems {
         }
         if let Some(first) = self.applied.problems.first() {
             let message = messages(&self.applied.problems, None).join("; ");
-            refused::refuse(&mut after, first.as_str(), &message, generation, now);
+            failure_status::refuse(&mut after, first.as_str(), &message, generation, now);
         }
         // Problems that the user can fix immediately come first.
         if let Some(message) = &self.applied.not_grown {
-            refused::refuse(&mut after, "VolumeNotGrown", message, generation, now);
+            failure_status::refuse(&mut after, "VolumeNotGrown", message, generation, now);
         }
         set_conditions(&mut after.conditions, self.hindrance.as_slice(), generation, now);
         if let Some(obstacles) = &plan.obstacles {
-            refused::refuse(&mut after, obstacles.reason(), &obstacles.message, generation, now);
+            failure_status::refuse(
+                &mut after,
+                obstacles.reason(),
+                &obstacles.message,
+                generation,
+                now,
+            );
         }
         if !self.in_force.problems.is_empty() {
-            refused::refuse_spec(&mut after, &self.in_force.problems, generation, now);
+            failure_status::refuse_spec(&mut after, &self.in_force.problems, generation, now);
         }
         if needs_person {
             stall(&mut after.conditions);
@@ -110,7 +116,7 @@ pub(super) async fn failed(scope: &Scope, cluster: &MqttCluster, error: &Error) 
     let before = cluster.status.clone().unwrap_or_default();
     let mut after = before.clone();
     let generation = cluster.metadata.generation;
-    refused::refuse(&mut after, error.as_str(), &error.chain(), generation, scope.now());
+    failure_status::refuse(&mut after, error.as_str(), &error.chain(), generation, scope.now());
     if let Err(error) = write(scope, cluster, &before, &after).await {
         tracing::debug!(error = error.chain(), "cannot record the reconcile failure in the status");
     }

@@ -6,8 +6,10 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::reflector::ObjectRef;
-use operator_core::cluster::retention::{CaSecrets, annotations_due};
-use operator_core::cluster::volumes::{Claim, Known, NEXT_AUTHORITY_ANNOTATION, Obstacles};
+use operator_core::cluster::ca_retention::{CaSecrets, annotations_due};
+use operator_core::cluster::volumes::{
+    BlockingVolumes, Claim, NEXT_AUTHORITY_ANNOTATION, VolumeOwnership,
+};
 use operator_core::cluster::{ClusterNames, ValidatedCluster};
 use operator_core::rollout::Observed;
 use operator_pki::{Authority, CertificateFacts};
@@ -17,8 +19,8 @@ use super::super::apply::Applied;
 use super::super::error::{Error, kubernetes};
 use super::super::scope::{ClusterKey, Scope};
 use super::apply::Outcome;
-use super::{cluster_secret, dereference, kept_authority};
-use crate::pass::authority_secret;
+use super::{ca_retention, cluster_secret, lookup};
+use crate::reconcile::authority_secret;
 
 /// The claims that match a cluster's name, by ordinal, regardless of owner.
 pub(super) fn claims(scope: &Scope, key: &ClusterKey) -> Vec<Claim> {
@@ -54,7 +56,7 @@ pub(super) fn obstacles(
     key: &ClusterKey,
     cluster: &ValidatedCluster,
     brokers: &[Observed],
-) -> Option<Obstacles> {
+) -> Option<BlockingVolumes> {
     known(scope, cluster, brokers).obstacles(&claims(scope, key), &key.namespace)
 }
 
@@ -63,10 +65,10 @@ pub(super) fn known<'a>(
     scope: &Scope,
     cluster: &'a ValidatedCluster,
     brokers: &'a [Observed],
-) -> Known<'a> {
-    Known {
+) -> VolumeOwnership<'a> {
+    VolumeOwnership {
         cluster_id: &cluster.cluster_id,
-        set_created: dereference::set_created(scope, cluster),
+        set_created: lookup::set_created(scope, cluster),
         brokers,
         names: &cluster.names,
     }
@@ -89,7 +91,7 @@ pub(super) async fn bring_up_to_date(
         root: root.as_deref(),
         owners: secret.map(kube::ResourceExt::owner_references).unwrap_or_default(),
         owns_enrolment_ca: secret
-            .is_some_and(|secret| kept_authority::owns_enrolment_ca(scope, key, cluster, secret)),
+            .is_some_and(|secret| ca_retention::owns_enrolment_ca(scope, key, cluster, secret)),
     };
     for claim in claims(scope, key) {
         if claim.is_terminating {

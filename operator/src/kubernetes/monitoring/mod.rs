@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::monitoring::{Installed, Situation, build, dashboard_owner};
+use operator_core::monitoring::{Installed, MonitoringInput, build, dashboard_owner};
 use tokio::time::Instant;
 
 use super::backoff::Backoff;
@@ -37,7 +37,7 @@ const CONTROLLER: &str = "monitoring";
 #[derive(PartialEq)]
 struct Inputs {
     cluster: Arc<ValidatedCluster>,
-    situation: Situation,
+    situation: MonitoringInput,
     live: Live,
 }
 
@@ -125,7 +125,7 @@ impl Monitors {
         for cluster in &clusters {
             let Some(key) = ClusterKey::of(cluster) else { continue };
             let Some(prepared) = scope.brokers.get(&key) else { continue };
-            let situation = Situation {
+            let situation = MonitoringInput {
                 spec: cluster.spec.monitoring.clone(),
                 installed: kinds.installed,
                 is_founded: cluster.status.as_ref().is_some_and(|status| status.founded),

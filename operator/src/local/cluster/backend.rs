@@ -14,10 +14,12 @@ use parking_lot::Mutex;
 use super::super::state::write_private;
 use super::{ClusterTask, now};
 use crate::error_chain::chain;
-use crate::pass::{Age, Backend, Content, Event, Pass, authority_secret, loss_told};
+use crate::reconcile::{
+    Backend, Content, Event, Freshness, Reconcile, authority_secret, loss_told,
+};
 
 /// The backend for one reconcile of a local cluster.
-pub(super) struct Laptop<'a> {
+pub(super) struct LocalBackend<'a> {
     task: &'a ClusterTask,
     cluster: &'a ValidatedCluster,
     /// Descriptions of issued certificates. The initial set is reported in one line.
@@ -28,9 +30,12 @@ pub(super) struct Laptop<'a> {
 
 impl ClusterTask {
     /// Starts a reconcile.
-    pub(super) fn begin<'a>(&'a self, cluster: &'a ValidatedCluster) -> Pass<'a, Laptop<'a>> {
-        Pass {
-            backend: Laptop {
+    pub(super) fn begin<'a>(
+        &'a self,
+        cluster: &'a ValidatedCluster,
+    ) -> Reconcile<'a, LocalBackend<'a>> {
+        Reconcile {
+            backend: LocalBackend {
                 task: self,
                 cluster,
                 issued: Mutex::default(),
@@ -55,7 +60,7 @@ impl ClusterTask {
     }
 }
 
-impl Laptop<'_> {
+impl LocalBackend<'_> {
     /// Takes the descriptions of issued certificates.
     pub(super) fn issued(&self) -> Vec<String> {
         std::mem::take(&mut self.issued.lock())
@@ -103,7 +108,7 @@ impl Laptop<'_> {
     }
 }
 
-impl Backend for Laptop<'_> {
+impl Backend for LocalBackend<'_> {
     type Error = String;
 
     fn given(&self, name: &str) -> Option<SecretData> {
@@ -114,7 +119,7 @@ impl Backend for Laptop<'_> {
         self.task.platform.store.secret(&self.task.namespace, name)
     }
 
-    async fn read(&self, name: &str, _: Age) -> Result<Option<SecretData>, String> {
+    async fn read(&self, name: &str, _: Freshness) -> Result<Option<SecretData>, String> {
         self.finish(name)?;
         Ok(self.seen(name))
     }

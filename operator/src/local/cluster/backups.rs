@@ -14,7 +14,7 @@ use super::super::backup::{identity, request_path};
 use super::super::manifest::{Kind, scoped};
 use super::super::state::make_private_dir;
 use super::{ClusterTask, now};
-use crate::backup::keys::Seal;
+use crate::backup::keys::EncryptionKeys;
 use crate::backup::store::ArchiveStore;
 use crate::backup::tasks::BackUp;
 
@@ -114,7 +114,8 @@ impl ClusterTask {
         let (Some(authority), Some(admin)) = (&self.certificates.authority, &self.admin) else {
             return Err(status::no_authority());
         };
-        let seal = Seal::of(backup.spec.encryption.as_ref(), |name| self.given_secret(name))?;
+        let seal =
+            EncryptionKeys::of(backup.spec.encryption.as_ref(), |name| self.given_secret(name))?;
         let (store, admin, series) =
             (self.destination(backup)?, Arc::clone(admin), Series::of(backup));
         let users = self.desired.users.iter().filter_map(|user| {

@@ -7,14 +7,14 @@ use broker_admin_api::{BrokerStatus, Role};
 use broker_backoff::Backoff;
 use futures::future::join_all;
 use jiff::Timestamp;
-use operator_core::rights::{Survey, is_serving};
+use operator_core::access_control::{BrokerStatuses, is_serving};
 use operator_core::rollout::{Instance, Observed, Readiness};
 use tokio::sync::{mpsc, watch};
 
 use super::super::address::ClientAddress;
-use super::super::console::Console;
 use super::super::process::{BrokerProcess, Exited, Launch, log_tail};
 use super::super::state::StateDir;
+use super::super::terminal::Terminal;
 use super::configuration::Configured;
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
@@ -54,10 +54,10 @@ struct Broker {
 
 /// The settings for launching brokers.
 #[derive(Debug, Clone)]
-pub(super) struct Program<'a> {
+pub(super) struct LaunchOptions<'a> {
     pub(super) binary: &'a Path,
     pub(super) state: &'a StateDir,
-    pub(super) console: &'a Console,
+    pub(super) console: &'a Terminal,
     /// The log subdirectory: the namespace, unless it is `default`.
     pub(super) scope: &'a str,
     /// Where clients connect.
@@ -99,7 +99,7 @@ impl Brokers {
     }
 
     /// Starts the desired brokers that are not running.
-    pub(super) fn start(&mut self, program: &Program<'_>) {
+    pub(super) fn start(&mut self, program: &LaunchOptions<'_>) {
         for broker in &mut self.all {
             let is_due = broker.retry_at.is_none_or(|at| Instant::now() >= at);
             if broker.process.is_none() && is_due && !broker.is_leaving {
@@ -109,7 +109,7 @@ impl Brokers {
     }
 
     /// Handles a broker's exit.
-    pub(super) fn exited(&mut self, exited: &Exited, program: &Program<'_>) {
+    pub(super) fn exited(&mut self, exited: &Exited, program: &LaunchOptions<'_>) {
         let found = self.all.iter_mut().find(|broker| {
             broker.process.as_ref().is_some_and(|process| process.pid == exited.pid)
         });
@@ -153,10 +153,10 @@ impl Brokers {
 
     /// The latest statuses. A running broker without one is unreachable if it was last seen
     /// serving.
-    pub(super) fn survey(&self) -> Survey {
+    pub(super) fn survey(&self) -> BrokerStatuses {
         let name = |broker: &Broker| broker.configured.name.clone();
         let answer = |broker: &Broker| Some((name(broker), broker.status.clone().ok()?));
-        Survey {
+        BrokerStatuses {
             answers: self.all.iter().filter_map(answer).collect(),
             silent: self.all.iter().filter(|broker| broker.is_silent()).map(name).collect(),
         }
@@ -198,7 +198,7 @@ impl Brokers {
     }
 
     /// Stops all brokers, one after the other, the leader last.
-    pub(super) async fn stop(&mut self, console: &Console, hurry: &mut watch::Receiver<bool>) {
+    pub(super) async fn stop(&mut self, console: &Terminal, hurry: &mut watch::Receiver<bool>) {
         let leader = self.leader().map(|status| status.name.clone());
         let mut order: Vec<&mut Broker> = self.all.iter_mut().rev().collect();
         order.sort_by_key(|broker| Some(&broker.configured.name) == leader.as_ref());
@@ -206,7 +206,7 @@ impl Brokers {
             let Some(mut process) = broker.process.take() else { continue };
             let started = Instant::now();
             process.stop(hurry).await;
-            let took = super::super::console::human(started.elapsed());
+            let took = super::super::terminal::human(started.elapsed());
             console.step(&broker.configured.name, &format!("stopped in {took}"));
         }
     }
@@ -230,12 +230,12 @@ impl Broker {
         }
     }
 
-    fn log_below(&self, program: &Program<'_>) -> String {
+    fn log_below(&self, program: &LaunchOptions<'_>) -> String {
         let name = super::super::manifest::scoped(program.scope, &self.configured.name);
         format!("logs/{name}.log")
     }
 
-    fn start(&mut self, program: &Program<'_>, exits: &mpsc::Sender<Exited>) {
+    fn start(&mut self, program: &LaunchOptions<'_>, exits: &mpsc::Sender<Exited>) {
         let log = self.log_below(program);
         let launch = Launch {
             binary: program.binary.to_owned(),
@@ -270,7 +270,7 @@ impl Broker {
         }
     }
 
-    fn exited(&mut self, exited: &Exited, program: &Program<'_>) {
+    fn exited(&mut self, exited: &Exited, program: &LaunchOptions<'_>) {
         self.process = None;
         self.status = Err(format!("it {}", exited.how));
         if self.is_leaving {
@@ -283,12 +283,12 @@ impl Broker {
         self.crashed(exited.how.clone(), program);
     }
 
-    fn crashed(&mut self, how: String, program: &Program<'_>) {
+    fn crashed(&mut self, how: String, program: &LaunchOptions<'_>) {
         let backoff = self.crashes.pause();
         self.retry_at = Some(Instant::now() + backoff);
         self.readiness = Readiness::Unready(Timestamp::now());
         let log = self.log_below(program);
-        let (again, shown) = (super::super::console::human(backoff), program.state.shown(&log));
+        let (again, shown) = (super::super::terminal::human(backoff), program.state.shown(&log));
         let text = format!("{how}; restarting in {again}; its log {shown} ends with:");
         program.console.step(&self.configured.name, &text);
         for line in log_tail(&program.state.path(&log), LOG_LINES) {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::expiry::Outlook;
+use operator_core::expiry::Forecast;
 use operator_core::rollout::Observed;
 use operator_pki::{Authority, Purpose, SecretData};
 
@@ -16,8 +16,8 @@ use super::super::state::{StateError, write_private};
 use super::{ClusterTask, now};
 use crate::broker_admin::{AdminIdentity, HttpsAdmin};
 use crate::error_chain::chain;
-use crate::pass::expiry::Holders;
-use crate::pass::rotation::{Rotation, is_waiting};
+use crate::reconcile::expiry::CertificateSources;
+use crate::reconcile::rotation::{Rotation, is_waiting};
 
 /// Host names of local brokers.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
@@ -113,13 +113,13 @@ impl ClusterTask {
     }
 
     /// Returns the certificates' expiry status.
-    pub(super) fn outlook(&mut self, cluster: &ValidatedCluster) -> Outlook {
+    pub(super) fn outlook(&mut self, cluster: &ValidatedCluster) -> Forecast {
         if let Some((_, known)) = self.outlook.as_ref().filter(|(at, _)| at.elapsed() < LOOK_EVERY)
         {
             return known.clone();
         }
         let (crl, users) = (self.published_crl(), self.desired.users.iter());
-        let outlook = Holders {
+        let outlook = CertificateSources {
             own: &|name| self.platform.store.secret(&self.namespace, name),
             given: &|name| self.given_secret(name),
             config_map: SecretData::new(),

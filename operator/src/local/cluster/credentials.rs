@@ -8,16 +8,16 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_api::user::CertificateReport;
-use operator_core::backup::Handover;
+use operator_core::backup::IdentityImport;
 use operator_core::policy::{Problem, UserCredential};
-use operator_core::user::replaced::Look;
+use operator_core::user::lockout::SecretChange;
 use operator_pki::Authority;
 
 use super::super::store::Store;
-use super::desired::GivenSecret;
+use super::desired_state::GivenSecret;
 use crate::error_chain::chain;
-use crate::pass::credentials::{IssueRequest, existing, given_entry, kept, missing};
-use crate::pass::revocation::is_listed;
+use crate::reconcile::credentials::{IssueRequest, existing, given_entry, kept, missing};
+use crate::reconcile::revocation::is_listed;
 
 /// The state of one user's credentials.
 #[derive(Debug, Clone)]
@@ -47,7 +47,7 @@ pub(super) struct Request<'a> {
     /// The brokers' list of revoked certificates.
     pub(super) revoked: &'a List,
     /// Called with the result of each check of a user's Secret.
-    pub(super) looked: &'a dyn Fn(&MqttUser, Look<'_>),
+    pub(super) looked: &'a dyn Fn(&MqttUser, SecretChange<'_>),
 }
 
 /// The credentials of a cluster's users, by the object's name.
@@ -57,7 +57,7 @@ pub(super) struct AllCredentials {
     /// Identifies the CA that the credentials were issued with.
     mark: String,
     /// The restore that is under way.
-    pub(super) handover: Option<Arc<Handover>>,
+    pub(super) handover: Option<Arc<IdentityImport>>,
 }
 
 impl AllCredentials {
@@ -66,7 +66,7 @@ impl AllCredentials {
     }
 
     /// Starts or ends a restore, and marks all credentials for a refresh.
-    pub(super) fn restore(&mut self, handover: Option<Arc<Handover>>) {
+    pub(super) fn restore(&mut self, handover: Option<Arc<IdentityImport>>) {
         self.handover = handover;
         self.known.values_mut().for_each(|known| known.renew_at = Some(Timestamp::UNIX_EPOCH));
     }
@@ -134,7 +134,7 @@ fn make(
     user: &Arc<MqttUser>,
     given: Option<GivenSecret>,
     uri: &str,
-    handover: Option<&Handover>,
+    handover: Option<&IdentityImport>,
     now: Timestamp,
 ) -> Credentials {
     let stored = request.store.secret(request.namespace, &user.secret_name());
@@ -170,7 +170,10 @@ fn make(
     };
     if handover.is_none() {
         let (was_gone, before) = (stored.is_none(), kept(user, None, stored.as_ref()));
-        (request.looked)(user, Look { was_gone, before: Some(&before), after: &credential });
+        (request.looked)(
+            user,
+            SecretChange { was_gone, before: Some(&before), after: &credential },
+        );
     }
     let (user, uri) = (Arc::clone(user), uri.to_owned());
     Credentials { credential, problem, certificate, renew_at, user, given, uri }

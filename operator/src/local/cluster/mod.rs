@@ -4,25 +4,25 @@
 //! the brokers and takes the one step that the planners choose. Persistent state is in the state
 //! directory.
 
+mod access_control;
 mod backend;
 mod backups;
 mod brokers;
 mod certificates;
 mod configuration;
 mod credentials;
-mod declared;
-pub(crate) mod desired;
-mod for_console;
-mod founding;
-mod pass;
+mod declared_kinds;
+pub(crate) mod desired_state;
+mod reconcile;
 pub(crate) mod record;
 mod report;
+mod restore;
 mod revocations;
-mod rights;
 mod rollout;
 mod summary;
 #[cfg(test)]
 mod summary_test;
+mod web_console;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,26 +32,26 @@ use jiff::Timestamp;
 use kube::ResourceExt as _;
 use operator_api::MqttUser;
 use operator_core::cluster::{Problem, ValidatedCluster};
-use operator_core::expiry::Outlook;
+use operator_core::expiry::Forecast;
 use operator_core::kinds::Copies;
 use tokio::sync::{mpsc, watch};
 
-use self::brokers::{Brokers, Program};
-use self::desired::{Desired, Edit, Statuses};
+use self::access_control::AccessControl;
+use self::brokers::{Brokers, LaunchOptions};
+use self::desired_state::{Desired, Edit, Statuses};
 use self::record::ClusterRecord;
-use self::rights::Rights;
 use super::address::ClientAddress;
-use super::console::Console;
 use super::manifest::{Inputs, scoped};
 use super::process::Exited;
 use super::state::StateDir;
 use super::store::Store;
+use super::terminal::Terminal;
 use crate::broker_admin::HttpsAdmin;
 use crate::metrics::Metrics;
-use crate::pass::Certificates;
-use crate::pass::diagnosis::Diagnosed;
-use crate::pass::modules::Modules;
-use crate::pass::revocation::Revocations;
+use crate::reconcile::Certificates;
+use crate::reconcile::diagnosis::Diagnosed;
+use crate::reconcile::revocation::Revocations;
+use crate::reconcile::wasm_modules::Modules;
 
 /// Capacity of the broker exit channel.
 const EXITS_MAX: usize = 16;
@@ -71,7 +71,7 @@ const CERTIFICATES_EVERY: Duration = Duration::from_secs(60);
 pub(crate) struct Platform {
     pub(crate) state: StateDir,
     pub(crate) store: Store,
-    pub(crate) console: Console,
+    pub(crate) console: Terminal,
     pub(crate) binary: PathBuf,
     /// The version of `binary`.
     pub(crate) version: String,
@@ -86,7 +86,7 @@ pub(crate) struct Platform {
 
 /// The shutdown signals of a cluster's task.
 #[derive(Debug, Clone)]
-pub(crate) struct Ending {
+pub(crate) struct Shutdown {
     /// Stop the brokers gracefully.
     pub(crate) stop: watch::Receiver<bool>,
     /// Kill the brokers immediately.
@@ -110,7 +110,7 @@ async fn told(told: &mut watch::Receiver<bool>) {
 pub(crate) struct ClusterTask {
     platform: Platform,
     wishes: mpsc::Receiver<Desired>,
-    ending: Ending,
+    ending: Shutdown,
     /// Signalled once, after the first reconcile.
     started: Option<mpsc::Sender<()>>,
     desired: Desired,
@@ -127,24 +127,24 @@ pub(crate) struct ClusterTask {
     /// Whether a CA is lost, which requires manual repair.
     is_ca_lost: bool,
     /// The cached certificate expiry status, and when it was computed.
-    outlook: Option<(Instant, Outlook)>,
+    outlook: Option<(Instant, Forecast)>,
     admin: Option<Arc<HttpsAdmin>>,
     brokers: Brokers,
     exits: mpsc::Receiver<Exited>,
-    rights: Rights,
+    rights: AccessControl,
     modules: Modules,
     revocations: Revocations,
     /// The last written Secret copies for sinks and bridges.
     integration_copies: Option<Copies>,
     backups: backups::Backups,
-    founding: founding::Founding,
+    founding: restore::RestoreState,
     statuses: Statuses,
     /// Whether the manifests have changed since the last reconcile.
     is_desired_new: bool,
     /// Edits whose result has not been reported yet.
     edits: Vec<Edit>,
     edits_noticed: Instant,
-    told: report::Told,
+    told: report::Reported,
     diagnosed: Diagnosed,
 }
 
@@ -153,7 +153,7 @@ impl ClusterTask {
         platform: Platform,
         desired: Desired,
         wishes: mpsc::Receiver<Desired>,
-        ending: Ending,
+        ending: Shutdown,
         started: mpsc::Sender<()>,
         statuses: Statuses,
     ) -> Self {
@@ -180,15 +180,15 @@ impl ClusterTask {
             admin: None,
             brokers: Brokers::new(exit),
             exits,
-            rights: Rights::new(),
+            rights: AccessControl::new(),
             revocations: Revocations::default(),
             integration_copies: None,
             backups: backups::Backups::new(),
-            founding: founding::Founding::default(),
+            founding: restore::RestoreState::default(),
             statuses,
             is_desired_new: true,
             edits: Vec::new(),
-            told: report::Told::default(),
+            told: report::Reported::default(),
             diagnosed: Diagnosed::default(),
         }
     }
@@ -272,8 +272,8 @@ impl ClusterTask {
     }
 }
 
-fn program<'a>(platform: &'a Platform, namespace: &'a str) -> Program<'a> {
-    Program {
+fn program<'a>(platform: &'a Platform, namespace: &'a str) -> LaunchOptions<'a> {
+    LaunchOptions {
         binary: &platform.binary,
         state: &platform.state,
         console: &platform.console,

@@ -7,16 +7,16 @@ use operator_api::MqttClusterStatus;
 use operator_api::cluster::Endpoint;
 use operator_core::capacity::queue_warning;
 use operator_core::cluster::ValidatedCluster;
-use operator_core::cluster::refused::refuse_spec;
+use operator_core::cluster::failure_status::refuse_spec;
 use operator_core::cluster::status::{self, SOURCES_ANSWER, StatusInput};
 use operator_core::condition::{is_true, keep_transition_times, stall};
 use operator_core::membership::Step;
 use operator_core::policy::ProblemReason::Propagating;
-use operator_core::rollout::{Decision, NextStep, Observed, Wanted};
+use operator_core::rollout::{Decision, NextStep, Observed, RolloutTarget};
 
-use super::super::console::human;
 use super::super::manifest::{Identity, Kind};
-use super::desired::Edit;
+use super::super::terminal::human;
+use super::desired_state::Edit;
 use super::summary::Summary;
 use super::{ClusterTask, now};
 
@@ -25,16 +25,16 @@ const PASSING: Duration = Duration::from_secs(1);
 
 /// The observations of one reconcile.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct Observation {
     pub(super) observed: Vec<Observed>,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: RolloutTarget,
     pub(super) membership: Step,
     pub(super) rollout: Decision,
 }
 
 /// Tracks printed messages to avoid repeating them.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub(super) struct Reported {
     is_ready: bool,
     was_ever_ready: bool,
     /// When the cluster became unready after it was last reported Ready.
@@ -55,7 +55,7 @@ impl ClusterTask {
     pub(super) async fn report(
         &mut self,
         cluster: &ValidatedCluster,
-        found: &Found,
+        found: &Observation,
         is_enforced: bool,
     ) {
         self.tell_brokers(found);
@@ -162,7 +162,7 @@ impl ClusterTask {
         }
     }
 
-    fn tell_brokers(&mut self, found: &Found) {
+    fn tell_brokers(&mut self, found: &Observation) {
         let serving: BTreeSet<String> = found
             .observed
             .iter()
@@ -195,7 +195,7 @@ impl ClusterTask {
     }
 
     /// Reports completed edits: policy edits once enforced, and cluster edits once rolled out.
-    fn tell_edits(&mut self, found: &Found, is_enforced: bool) {
+    fn tell_edits(&mut self, found: &Observation, is_enforced: bool) {
         self.tell_objects();
         if self.edits.is_empty() || !is_enforced || !self.told.was_ever_ready {
             return;

@@ -11,7 +11,9 @@ use super::super::state::write_private;
 use super::{ClusterTask, now};
 use crate::broker_admin::{BrokerAdmin, BrokerEndpoint};
 use crate::error_chain::chain;
-use crate::pass::revocation::{CrlSchedule, certificates_in, is_listed, put_on_list, unlisted_key};
+use crate::reconcile::revocation::{
+    CrlSchedule, certificates_in, is_listed, put_on_list, unlisted_key,
+};
 
 /// Pending revocations of deleted users' certificates. The file replaces a finalizer.
 const PENDING: &str = "revoking.json";

@@ -4,7 +4,8 @@
 use operator_api::latest::MqttCluster;
 use operator_core::cluster::ValidatedCluster;
 use operator_core::rollout::{
-    Decision, HaltReason, History, NextStep, Observed, Others, Situation, Wanted, is_at_least,
+    Decision, HaltReason, History, NextStep, Observed, OtherClusters, RolloutInput, RolloutTarget,
+    is_at_least,
 };
 
 use super::{ClusterTask, now};
@@ -39,13 +40,13 @@ impl ClusterTask {
     pub(super) fn roll(
         &self,
         cluster: &ValidatedCluster,
-        wanted: &Wanted,
+        wanted: &RolloutTarget,
         observed: &[Observed],
     ) -> Decision {
         let before = &self.statuses.cluster.clone().unwrap_or_default();
-        let (others, now) = (&Others::NONE, now());
+        let (others, now) = (&OtherClusters::NONE, now());
         let situation =
-            Situation { cluster, before, wanted, observed, others, is_obstructed: false, now };
+            RolloutInput { cluster, before, wanted, observed, others, is_obstructed: false, now };
         let available = &self.platform.version;
         if cluster.version == *available {
             return situation.decide(self.history());

@@ -15,7 +15,7 @@ use url::Url;
 use super::super::address::ClientAddress;
 use super::super::store::Store;
 use super::configuration::Configured;
-use super::desired::Desired;
+use super::desired_state::Desired;
 use crate::shell::quoted;
 
 /// Maximum users and brokers to list. The rest are counted.

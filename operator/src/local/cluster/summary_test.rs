@@ -15,7 +15,7 @@ use super::super::ports::BrokerPorts;
 use super::super::state::StateDir;
 use super::super::store::Store;
 use super::configuration::Configured;
-use super::desired::Desired;
+use super::desired_state::Desired;
 use super::summary::Summary;
 
 struct Scene {

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use super::super::console::{human, write_out};
 use super::super::state::StateDir;
+use super::super::terminal::{human, write_out};
 use crate::args::DownArgs;
 
 const LOOK: Duration = Duration::from_millis(50);

@@ -8,15 +8,15 @@ use jiff::Timestamp;
 use operator_api::kinds::KINDS;
 use serde_json::{Value, json};
 
-use super::super::console::write_out;
 use super::super::manifest::Kind;
 use super::super::state::StateDir;
 use super::super::store::Store;
-use super::{StateFolder, table};
+use super::super::terminal::write_out;
+use super::{StateReader, table};
 use crate::args::{GetArgs, OutputFormat};
 
 /// An object as it is printed.
-struct Found {
+struct ListedObject {
     kind: Kind,
     name: String,
     object: Value,
@@ -52,7 +52,7 @@ fn eprintln_note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
-fn is_asked_for(args: &GetArgs, found: &Found) -> bool {
+fn is_asked_for(args: &GetArgs, found: &ListedObject) -> bool {
     let namespace = found.object["metadata"]["namespace"].as_str();
     args.name.as_ref().is_none_or(|name| *name == found.name)
         && args.namespace.as_deref().is_none_or(|wanted| namespace == Some(wanted))
@@ -80,21 +80,21 @@ fn kinds(text: Option<&str>) -> anyhow::Result<Vec<Kind>> {
         .collect()
 }
 
-fn objects(state: &StateDir, kind: Kind) -> Vec<Found> {
+fn objects(state: &StateDir, kind: Kind) -> Vec<ListedObject> {
     if kind == Kind::Secret {
         return secrets(state);
     }
-    let all = StateFolder(state.clone()).objects(None, kind.plural());
+    let all = StateReader(state.clone()).objects(None, kind.plural());
     all.into_iter()
         .filter_map(|object| {
             let name = object["metadata"]["name"].as_str()?.to_owned();
-            Some(Found { kind, name, object })
+            Some(ListedObject { kind, name, object })
         })
         .collect()
 }
 
 /// The generated Secrets.
-fn secrets(state: &StateDir) -> Vec<Found> {
+fn secrets(state: &StateDir) -> Vec<ListedObject> {
     let store = Store::new(state);
     let names = store.secret_names().into_iter();
     names
@@ -112,12 +112,12 @@ fn secrets(state: &StateDir) -> Vec<Found> {
                 "type": if is_tls { "kubernetes.io/tls" } else { "Opaque" },
                 "data": data,
             });
-            Some(Found { kind: Kind::Secret, name, object })
+            Some(ListedObject { kind: Kind::Secret, name, object })
         })
         .collect()
 }
 
-fn printed(args: &GetArgs, kinds: &[Kind], found: &[Found]) -> anyhow::Result<String> {
+fn printed(args: &GetArgs, kinds: &[Kind], found: &[ListedObject]) -> anyhow::Result<String> {
     let document = || match (&args.name, found) {
         (Some(_), [one]) => one.object.clone(),
         _ => {
@@ -136,10 +136,11 @@ fn printed(args: &GetArgs, kinds: &[Kind], found: &[Found]) -> anyhow::Result<St
 }
 
 /// One table per kind. With several kinds, names are prefixed with the kind.
-fn tables(args: &GetArgs, kinds: &[Kind], found: &[Found]) -> String {
+fn tables(args: &GetArgs, kinds: &[Kind], found: &[ListedObject]) -> String {
     let mut tables = Vec::new();
     for kind in kinds {
-        let of_kind: Vec<&Found> = found.iter().filter(|found| found.kind == *kind).collect();
+        let of_kind: Vec<&ListedObject> =
+            found.iter().filter(|found| found.kind == *kind).collect();
         if !of_kind.is_empty() {
             tables.push(table_of(args, *kind, &of_kind, kinds.len() > 1));
         }
@@ -150,9 +151,9 @@ fn tables(args: &GetArgs, kinds: &[Kind], found: &[Found]) -> String {
     }
 }
 
-fn table_of(args: &GetArgs, kind: Kind, found: &[&Found], with_kind: bool) -> String {
+fn table_of(args: &GetArgs, kind: Kind, found: &[&ListedObject], with_kind: bool) -> String {
     let is_wide = args.output == OutputFormat::Wide;
-    let namespace = |found: &Found| {
+    let namespace = |found: &ListedObject| {
         found.object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned()
     };
     let with_namespace = found.iter().any(|found| namespace(found) != "default");
@@ -181,7 +182,7 @@ fn table_of(args: &GetArgs, kind: Kind, found: &[&Found], with_kind: bool) -> St
 }
 
 /// As kubectl names objects of several kinds: `mqttcluster.mqtt.dunlin.io/fleet`.
-fn full_name(found: &Found) -> String {
+fn full_name(found: &ListedObject) -> String {
     let kind = found.kind.as_str().to_lowercase();
     match found.kind {
         Kind::Secret => format!("{kind}/{}", found.name),

@@ -2,12 +2,12 @@
 //! directory.
 
 mod down;
-mod folder;
 mod get;
+mod state_reader;
 mod status;
 pub(crate) mod table;
 
 pub(super) use down::down;
-pub(crate) use folder::StateFolder;
 pub(super) use get::get;
+pub(crate) use state_reader::StateReader;
 pub(super) use status::status;

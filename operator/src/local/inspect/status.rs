@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use operator_api::Condition;
 
-use super::super::console::write_out;
 use super::super::manifest::{Identity, Kind, ManifestObject, Objects};
 use super::super::state::StateDir;
 use super::super::store::Store;
+use super::super::terminal::write_out;
 use crate::args::StatusArgs;
 
 const LOOK: Duration = Duration::from_millis(100);

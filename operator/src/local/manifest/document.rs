@@ -12,7 +12,7 @@ use operator_core::user::SecretData;
 use serde_json::Value;
 
 use super::object::{Identity, Kind, ManifestObject};
-use super::{ignored, located};
+use super::{ignored_fields, line_numbers};
 
 /// Strict YAML options for manifests: duplicate keys are errors.
 pub(super) fn options() -> serde_saphyr::Options {
@@ -54,7 +54,7 @@ pub(crate) fn read(
             Outcome::Accepted { identity, object, notes }
         }
         Err(refusals) => {
-            let lines = located::Lines::of(text);
+            let lines = line_numbers::Lines::of(text);
             let problems = refusals.iter().map(|refusal| placed(&lines, refusal)).collect();
             Outcome::Refused { identity: Some(identity), problems }
         }
@@ -95,7 +95,7 @@ pub(super) fn reason(error: &serde_saphyr::Error) -> String {
 /// Extracts the kind, namespace and name.
 fn identity(value: &Value, text: &str) -> Result<Identity, Box<Outcome>> {
     let refuse = |path: &str, message: String| {
-        let problems = vec![(located::line_of(text, path), message)];
+        let problems = vec![(line_numbers::line_of(text, path), message)];
         Box::new(Outcome::Refused { identity: None, problems })
     };
     let Some(kind) = value["kind"].as_str() else {
@@ -155,12 +155,12 @@ fn wrong_api_version(identity: &Identity, value: &Value, text: &str) -> Option<O
         let message = format!("apiVersion must be {expected}, not {found:?}");
         Outcome::Refused {
             identity: Some(identity.clone()),
-            problems: vec![(located::line_of(text, "apiVersion"), message)],
+            problems: vec![(line_numbers::line_of(text, "apiVersion"), message)],
         }
     })
 }
 
-fn placed(lines: &located::Lines, refusal: &Refusal) -> (Option<usize>, String) {
+fn placed(lines: &line_numbers::Lines, refusal: &Refusal) -> (Option<usize>, String) {
     let message = match refusal.path.as_str() {
         "" => refusal.message.clone(),
         path => format!("{path}: {}", refusal.message),
@@ -172,9 +172,9 @@ fn notes(identity: &Identity, value: &Value, text: &str) -> Vec<(Option<usize>, 
     if !matches!(identity.kind, Kind::Cluster | Kind::User) {
         return Vec::new();
     }
-    let fields = ignored::fields(value);
+    let fields = ignored_fields::fields(value);
     let Some(first) = fields.first() else { return Vec::new() };
-    let line = located::line_of(text, first.split('[').next().unwrap_or(first));
+    let line = line_numbers::line_of(text, first.split('[').next().unwrap_or(first));
     vec![(line, format!("{}: ignored without Kubernetes", fields.join(", ")))]
 }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::folder::FILE_BYTES_MAX;
+use super::loader::FILE_BYTES_MAX;
 use crate::manifest_files;
 
 /// The name of all piped manifests in messages and annotations.

@@ -1,11 +1,11 @@
 //! Tests of files and directories as values of `-f`.
 
-use super::folder::Reading;
-use super::folder_test::{Desk, reader, told, user};
+use super::loader::LoadResult;
+use super::loader_test::{Fixture, reader, told, user};
 
 /// Four files with one user each, after a first read of `values`.
-fn project(values: &[&str]) -> Desk {
-    let mut desk = Desk::new(&[]);
+fn project(values: &[&str]) -> Fixture {
+    let mut desk = Fixture::new(&[]);
     for (file, name) in [("x/u.yaml", "a"), ("y/u.yaml", "b"), ("y/v.yaml", "c"), ("y/.w,1", "d")] {
         desk.write(file, &user(name, ""));
     }
@@ -14,7 +14,7 @@ fn project(values: &[&str]) -> Desk {
     desk
 }
 
-fn sources(reading: &Reading) -> String {
+fn sources(reading: &LoadResult) -> String {
     let all = reading.objects.iter().map(|(id, stored)| format!("{}={}", id.name, stored.source));
     Vec::from_iter(all).join(" ")
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{document, located};
+use super::{document, line_numbers};
 
 /// Returns each List item as JSON, with its first line within the document. `None` if the document
 /// is not a valid List.
@@ -16,7 +16,7 @@ pub(super) fn items(text: &str) -> Option<Vec<(String, usize)>> {
         return None;
     }
     let items = value["items"].as_array()?.iter().enumerate();
-    let lines = located::Lines::of(text);
+    let lines = line_numbers::Lines::of(text);
     let item = |(at, item): (usize, &Value)| {
         (item.to_string(), lines.at(&format!("items[{at}]")).unwrap_or(1))
     };

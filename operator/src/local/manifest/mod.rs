@@ -1,33 +1,33 @@
 //! Loads and validates manifest files for local mode.
 //!
 //! Validation uses the same schema and rules as the API server. A rejected object keeps its
-//! previous version, and an unreadable file keeps all its objects. [`Folder`] reads the files, and
+//! previous version, and an unreadable file keeps all its objects. [`Loader`] reads the files, and
 //! [`document`] parses one document.
 
-mod anchors;
+mod alias_limits;
 pub(crate) mod document;
-mod folder;
-mod ignored;
+mod grace_period;
+mod ignored_fields;
 mod inputs;
+mod line_numbers;
 mod list;
-mod located;
+mod loader;
 mod object;
-mod patience;
 mod split;
 
 #[cfg(test)]
-mod folder_test;
-#[cfg(test)]
 mod inputs_test;
+#[cfg(test)]
+mod loader_test;
 
-pub(crate) use folder::Folder;
+pub(crate) use grace_period::BELIEVED_AFTER;
 pub(crate) use inputs::Inputs;
+pub(crate) use loader::Loader;
 pub(crate) use object::{Identity, Kind, ManifestObject, Objects, Stored, scoped};
-pub(crate) use patience::BELIEVED_AFTER;
 
 /// An error or note about a location in a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Complaint {
+pub(crate) struct Diagnostic {
     /// The file name, relative to the manifest directory.
     pub(crate) file: String,
     /// The 1-based line, if known.
@@ -42,7 +42,7 @@ pub(crate) struct Complaint {
     pub(crate) is_refusal: bool,
 }
 
-impl std::fmt::Display for Complaint {
+impl std::fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.file)?;
         if let Some(line) = self.line {

@@ -14,26 +14,26 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::FakeBrokers;
-use crate::broker_admin::{Answer, BrokerAdmin, BrokerEndpoint};
+use crate::broker_admin::{AdminFuture, BrokerAdmin, BrokerEndpoint};
 
 /// Implements calls of [`BrokerAdmin`]. Each body runs with the locked state, if the broker is up.
 macro_rules! handlers {
     (|$state:ident, $broker:ident| $($name:ident($arg:ident: $request:ty) -> $answer:ty $body:block)*) => {
-        $(fn $name<'a>(&'a self, $broker: &'a BrokerEndpoint, $arg: &'a $request) -> Answer<'a, $answer> {
+        $(fn $name<'a>(&'a self, $broker: &'a BrokerEndpoint, $arg: &'a $request) -> AdminFuture<'a, $answer> {
             self.answer($broker, |$state| $body)
         })*
     };
 }
 
 impl BrokerAdmin for FakeBrokers {
-    fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, BrokerStatus> {
+    fn status<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, BrokerStatus> {
         self.answer(broker, |state| {
             let missing = || ErrorBody::new(Reason::NotFound, "no such broker");
             state.status(&broker.name).ok_or_else(missing)
         })
     }
 
-    fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> Answer<'a, PolicyDigests> {
+    fn policy_digests<'a>(&'a self, broker: &'a BrokerEndpoint) -> AdminFuture<'a, PolicyDigests> {
         self.answer(broker, |state| Ok(state.policy.digests()))
     }
 
@@ -41,7 +41,7 @@ impl BrokerAdmin for FakeBrokers {
         &'a self,
         broker: &'a BrokerEndpoint,
         bucket: BucketIndex,
-    ) -> Answer<'a, BucketKeys> {
+    ) -> AdminFuture<'a, BucketKeys> {
         self.answer(broker, |state| Ok(state.policy.bucket_keys(bucket)))
     }
 
@@ -49,7 +49,7 @@ impl BrokerAdmin for FakeBrokers {
         &'a self,
         broker: &'a BrokerEndpoint,
         request: &'a AddLearnerRequest,
-    ) -> Answer<'a, MembershipChanged> {
+    ) -> AdminFuture<'a, MembershipChanged> {
         let log = format!("learner {}", request.name);
         self.change_members(broker, log, |state| state.set_member(request.node_id, false))
     }
@@ -58,7 +58,7 @@ impl BrokerAdmin for FakeBrokers {
         &'a self,
         broker: &'a BrokerEndpoint,
         request: &'a PromoteRequest,
-    ) -> Answer<'a, MembershipChanged> {
+    ) -> AdminFuture<'a, MembershipChanged> {
         let log = format!("voter {}", self.lock().name_of(request.node_id));
         self.change_members(broker, log, |state| {
             state.set_member(request.node_id, true);
@@ -71,7 +71,7 @@ impl BrokerAdmin for FakeBrokers {
         &'a self,
         broker: &'a BrokerEndpoint,
         request: &'a DemoteRequest,
-    ) -> Answer<'a, MembershipChanged> {
+    ) -> AdminFuture<'a, MembershipChanged> {
         let log = format!("learner {}", self.lock().name_of(request.node_id));
         self.change_members(broker, log, |state| state.set_member(request.node_id, false))
     }
@@ -80,7 +80,7 @@ impl BrokerAdmin for FakeBrokers {
         &'a self,
         broker: &'a BrokerEndpoint,
         request: &'a RemoveRequest,
-    ) -> Answer<'a, MembershipChanged> {
+    ) -> AdminFuture<'a, MembershipChanged> {
         let log = format!("remove {}", request.node_id);
         self.change_members(broker, log, |state| {
             state.members.retain(|member| member.node_id != request.node_id);

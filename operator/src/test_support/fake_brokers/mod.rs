@@ -14,7 +14,7 @@ use broker_policy::{RecordKey, RecordSet};
 use parking_lot::{Mutex, MutexGuard};
 
 use self::state::{Broker, State};
-use crate::broker_admin::{AdminError, Answer, BrokerEndpoint};
+use crate::broker_admin::{AdminError, AdminFuture, BrokerEndpoint};
 
 /// A cluster of brokers in memory; the lowest voter that is up leads unless leadership was transferred.
 #[derive(Debug)]
@@ -244,7 +244,7 @@ impl FakeBrokers {
         &self,
         broker: &BrokerEndpoint,
         act: impl FnOnce(&mut State) -> Result<T, ErrorBody>,
-    ) -> Answer<'a, T> {
+    ) -> AdminFuture<'a, T> {
         let mut state = self.lock();
         let outcome = match state.brokers.get(&broker.name) {
             Some(found) if found.is_up => act(&mut state).map_err(|body| AdminError::Refused {
@@ -265,7 +265,7 @@ impl FakeBrokers {
         broker: &BrokerEndpoint,
         log: String,
         act: impl FnOnce(&mut State),
-    ) -> Answer<'static, MembershipChanged> {
+    ) -> AdminFuture<'static, MembershipChanged> {
         let name = broker.name.clone();
         self.answer(broker, |state| {
             if state.brokers.get(&name).map(|b| b.node_id) != state.leader {

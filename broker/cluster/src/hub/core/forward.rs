@@ -9,7 +9,7 @@ use broker_core::types::QoS;
 use bytes::Bytes;
 
 use super::super::counters::HubCounters;
-use super::super::peers::Carried;
+use super::super::peers::SendOutcome;
 use super::super::wire;
 use super::Core;
 use crate::Environment;
@@ -28,25 +28,25 @@ impl<E: Environment> Core<E> {
             false => without_numbers(&batch),
         };
         let carried = match self.carrier.send_unless_behind(node, wire::PUBLISHES, &batch) {
-            Carried::Behind if is_acknowledged(&batch) => {
+            SendOutcome::Behind if is_acknowledged(&batch) => {
                 if self.carrier.send(node, wire::PUBLISHES, &batch) {
-                    Carried::Queued
+                    SendOutcome::Queued
                 } else {
-                    Carried::NoLink
+                    SendOutcome::NoLink
                 }
             }
             carried => carried,
         };
         match carried {
-            Carried::Queued => {
+            SendOutcome::Queued => {
                 HubCounters::add(&self.counters.forwarded_batches, 1);
                 HubCounters::add(&self.counters.forwarded_bytes, batch.len());
             }
-            Carried::Behind => HubCounters::add(&self.counters.dropped_slow_peer, 1),
+            SendOutcome::Behind => HubCounters::add(&self.counters.dropped_slow_peer, 1),
             // A worker picks another group member. It learns of the lost link shortly, if it has
             // not already.
-            Carried::NoLink if is_shared_batch(&batch) => self.deliver_to(0, batch.into()),
-            Carried::NoLink => HubCounters::add(&self.counters.dropped_no_link, 1),
+            SendOutcome::NoLink if is_shared_batch(&batch) => self.deliver_to(0, batch.into()),
+            SendOutcome::NoLink => HubCounters::add(&self.counters.dropped_no_link, 1),
         }
     }
 

@@ -4,7 +4,7 @@ use broker_core::claim::{Arbiter, RECOVERY_REQUESTS_MAX, STEP_CLAIMS_MAX, ToArbi
 use broker_core::types::{Millis, NodeId};
 
 use super::Core;
-use crate::meta::Leadership;
+use crate::raft::Leadership;
 use crate::{Environment, WallClock};
 
 impl<E: Environment> Core<E> {

@@ -1,12 +1,12 @@
 //! The hub's state machines and their wiring. All input is handled synchronously, under one lock,
 //! on the cluster thread.
 
-mod extractions;
 mod forward;
+mod handover_backlog;
 mod leadership;
 mod members;
 mod pacing;
-mod rests;
+mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -24,25 +24,25 @@ use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
 use super::counters::HubCounters;
-use super::enforcement::Enforcement;
 use super::outbox::Outbox;
-use super::peers::Carrier;
 use super::peers::Departures;
-use super::wire::{self, PeerMessage, RestFrame, Session};
-use crate::meta::{Leadership, MetaGroup};
+use super::peers::PeerTransport;
+use super::policy_enforcement::Enforcement;
+use super::wire::{self, BacklogFrame, PeerMessage, Session};
+use crate::raft::{Leadership, RaftGroup};
 use crate::threads::{InterestUpdateId, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use crate::{Environment, Process, WallClock, spawn};
-use rests::{RestHolder, Rests};
+use handover_backlog::{BacklogHolder, Backlogs};
 
 /// The hub's state, shared by its task, the link handler and the tasks that await workers.
 pub(super) struct Core<E: Environment = Process> {
     this: NodeId,
     clock: E::Clock,
-    carrier: Box<dyn Carrier>,
+    carrier: Box<dyn PeerTransport>,
     outboxes: Vec<Outbox>,
     claims: NodeClaims<Session>,
     /// The Raft group that stores wills; `None` on a stand-alone broker.
-    pub(super) meta: Option<MetaGroup<E>>,
+    pub(super) meta: Option<RaftGroup<E>>,
     /// Present while this node is leader.
     arbiter: Option<Arbiter>,
     /// Tables of former arbiters, waiting to be freed.
@@ -54,8 +54,8 @@ pub(super) struct Core<E: Environment = Process> {
     interest: InterestGossip,
     /// When the next batch of filters or claims is sent or cleaned up.
     step_due: Option<Millis>,
-    rests: Rests,
-    extractions: extractions::Extractions,
+    rests: Backlogs,
+    extractions: takeover::Extractions,
     pub(super) enforcement: Enforcement,
     leadership: Leadership,
     /// On the leader: whether a quorum has acknowledged it recently.
@@ -77,7 +77,7 @@ pub(super) struct CoreParts<'a, E: Environment = Process> {
     /// This node's start counter.
     pub(super) start: u64,
     pub(super) clock: E::Clock,
-    pub(super) carrier: Box<dyn Carrier>,
+    pub(super) carrier: Box<dyn PeerTransport>,
     pub(super) workers: &'a [WorkerHandle],
     pub(super) counters: Arc<HubCounters>,
     /// Whether a shared subscription's messages stick to one worker.
@@ -107,7 +107,7 @@ impl<E: Environment> Core<E> {
                 interest: InterestGossip::new(workers, WORKERS_MAX as u8, first, seed)
                     .with_sticky_groups(parts.is_sticky),
                 step_due: None,
-                rests: Rests::default(),
+                rests: Backlogs::default(),
                 extractions: BTreeMap::new(),
                 enforcement: Enforcement::new(parts.workers.len()),
                 leadership: Leadership::default(),
@@ -151,7 +151,7 @@ impl<E: Environment> Core<E> {
                 self.claims.release(&client_id, claim);
             }
             ToHub::FetchRest { worker, claim } => {
-                self.fetch_rest(now, claim, RestHolder::Worker(worker));
+                self.fetch_rest(now, claim, BacklogHolder::Worker(worker));
             }
             ToHub::Rest { claim, messages } => self.rest_came(claim, messages),
             ToHub::Interest { worker, seq, changes } => {
@@ -209,14 +209,14 @@ impl<E: Environment> Core<E> {
             PeerMessage::FromArbiter(message) => self.claims.handle_arbiter(now, from, message),
             PeerMessage::ToPeer(message) => {
                 if let ToPeer::TakenOver { claim, session: Some(_), .. } = &message {
-                    self.rests.note(now, *claim, RestHolder::Node(from));
+                    self.rests.note(now, *claim, BacklogHolder::Node(from));
                 }
                 self.claims.handle_peer(from, message);
             }
-            PeerMessage::Rest(RestFrame::Fetch { claim }) => {
-                self.fetch_rest(now, claim, RestHolder::Node(from));
+            PeerMessage::Rest(BacklogFrame::Fetch { claim }) => {
+                self.fetch_rest(now, claim, BacklogHolder::Node(from));
             }
-            PeerMessage::Rest(RestFrame::Fetched { claim, messages }) => {
+            PeerMessage::Rest(BacklogFrame::Fetched { claim, messages }) => {
                 self.rest_came(claim, messages);
             }
         }
@@ -356,7 +356,7 @@ impl<E: Environment> Core<E> {
             }
             NodeAction::TakeOver { worker, client_id, claim, clean_start, ticket } => {
                 if !clean_start {
-                    self.rests.note(now, claim, RestHolder::Worker(WorkerId(worker.0)));
+                    self.rests.note(now, claim, BacklogHolder::Worker(WorkerId(worker.0)));
                 }
                 let will = self.meta.as_ref().and_then(|it| it.will_taken_over(&client_id, claim));
                 let (reply, session) = oneshot::channel();

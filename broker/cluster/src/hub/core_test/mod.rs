@@ -18,9 +18,9 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::core::{Core, CoreParts};
-use super::peers::{Carried, Carrier};
+use super::peers::{PeerTransport, SendOutcome};
 use super::wire;
-use crate::meta::Leadership;
+use crate::raft::Leadership;
 use crate::threads::{Clock, ToHub, ToWorker, WORKERS_MAX, WorkerHandle, WorkerId};
 use broker_process::sync::lock;
 
@@ -36,10 +36,10 @@ type Frames = Arc<Mutex<VecDeque<(NodeId, NodeId, u8, Vec<u8>)>>>;
 struct Wire {
     from: NodeId,
     frames: Frames,
-    carried: Arc<Mutex<Carried>>,
+    carried: Arc<Mutex<SendOutcome>>,
 }
 
-impl Carrier for Wire {
+impl PeerTransport for Wire {
     fn knows(&self, _node: NodeId, _level: u16) -> bool {
         true
     }
@@ -51,12 +51,13 @@ impl Carrier for Wire {
     }
 
     fn has_room(&self, _node: NodeId) -> bool {
-        *self.carried.lock().unwrap() != Carried::Behind || self.frames.lock().unwrap().is_empty()
+        *self.carried.lock().unwrap() != SendOutcome::Behind
+            || self.frames.lock().unwrap().is_empty()
     }
 
-    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> Carried {
+    fn send_unless_behind(&self, node: NodeId, kind: u8, body: &[u8]) -> SendOutcome {
         let carried = *self.carried.lock().unwrap();
-        if carried == Carried::Queued {
+        if carried == SendOutcome::Queued {
             self.send(node, kind, body);
         }
         carried
@@ -71,14 +72,14 @@ struct Node {
 struct Pair {
     nodes: [(NodeId, Node); 2],
     frames: Frames,
-    carried: Arc<Mutex<Carried>>,
+    carried: Arc<Mutex<SendOutcome>>,
 }
 
 impl Pair {
     /// Linked, led by A.
     fn new() -> Self {
         let frames = Frames::default();
-        let carried = Arc::new(Mutex::new(Carried::Queued));
+        let carried = Arc::new(Mutex::new(SendOutcome::Queued));
         let node = |id| Self::new_node(id, &frames, &carried);
         let mut pair = Self { nodes: [node(A), node(B)], frames, carried };
         for (node, peer) in [(A, B), (B, A)] {
@@ -90,7 +91,7 @@ impl Pair {
         pair
     }
 
-    fn new_node(id: NodeId, frames: &Frames, carried: &Arc<Mutex<Carried>>) -> (NodeId, Node) {
+    fn new_node(id: NodeId, frames: &Frames, carried: &Arc<Mutex<SendOutcome>>) -> (NodeId, Node) {
         let (handles, inboxes): (Vec<_>, Vec<_>) = (0..WORKERS)
             .map(|number| {
                 let (inbox, receiver) = mpsc::channel(QUEUE);
@@ -251,7 +252,7 @@ async fn a_peer_that_is_behind_loses_messages_that_nobody_acknowledges_and_no_ot
     let mut pair = Pair::new();
     pair.subscribe(A, 1, 1, "a");
     while pair.received(A, 0).is_some() || pair.received(A, 1).is_some() {}
-    *pair.carried.lock().unwrap() = Carried::Behind;
+    *pair.carried.lock().unwrap() = SendOutcome::Behind;
     let destination = Destination::new(WORKERS_MAX as u8).unwrap();
     for qos in [QoS::AtMostOnce, QoS::AtLeastOnce] {
         pair.handle_worker(B, ToHub::Forward { destination, batch: batch(qos) });
@@ -308,7 +309,7 @@ async fn messages_for_a_group_go_to_the_worker_of_the_member_that_is_meant() {
 #[tokio::test]
 async fn what_is_for_a_group_and_has_no_way_to_the_peer_comes_back() {
     let mut pair = Pair::new();
-    *pair.carried.lock().unwrap() = Carried::NoLink;
+    *pair.carried.lock().unwrap() = SendOutcome::NoLink;
     let destination = Destination::new(WORKERS_MAX as u8).unwrap();
     for batch in [shared_batch([1]), batch(QoS::AtLeastOnce)] {
         pair.handle_worker(B, ToHub::Forward { destination, batch });

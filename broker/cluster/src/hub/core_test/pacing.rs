@@ -16,7 +16,7 @@ fn a_large_set_goes_as_the_link_has_room_and_the_peer_knows_that_it_lacks_it() {
     pair.nodes[1] = Pair::new_node(B, &pair.frames, &pair.carried);
     lock(&pair.node(B).core).link_up(A);
     pair.carry();
-    *pair.carried.lock().unwrap() = Carried::Behind;
+    *pair.carried.lock().unwrap() = SendOutcome::Behind;
     lock(&pair.node(A).core).link_up(B);
     let changes = vec![added(20)];
     lock(&pair.node(A).core).handle_workers([ToHub::Interest {

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker_core::stored::{Block, MessageLost, MessageStore, Placement, ReadAt, is_damage};
+use broker_core::message_store::{Block, MessageLost, MessageStore, Placement, ReadAt, is_damage};
 use broker_process::sync::lock;
 
 use super::{SegmentDamaged, Segments};

@@ -40,14 +40,14 @@ pub(super) fn file_name(id: u64) -> String {
 }
 
 #[derive(Debug)]
-pub(super) struct Folder {
+pub(super) struct SegmentDirectory {
     path: PathBuf,
     /// Kept open, because running out of descriptors would otherwise count as a failed fsync.
     directory: File,
     open: Mutex<VecDeque<(u64, Arc<File>)>>,
 }
 
-impl Folder {
+impl SegmentDirectory {
     pub(super) fn new(path: &Path) -> io::Result<Self> {
         Ok(Self { path: path.to_owned(), directory: File::open(path)?, open: Mutex::default() })
     }
@@ -73,7 +73,7 @@ impl Folder {
     }
 }
 
-impl SegmentFiles for Folder {
+impl SegmentFiles for SegmentDirectory {
     fn list(&self) -> io::Result<Vec<u64>> {
         let mut ids = Vec::new();
         for file in fs::read_dir(&self.path)? {

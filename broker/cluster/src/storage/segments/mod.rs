@@ -7,7 +7,7 @@
 mod compaction;
 mod damage;
 mod files;
-mod listing;
+mod manifest;
 mod spill;
 mod table;
 
@@ -17,15 +17,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
-use broker_core::router::Message;
-use broker_core::stored::{
+use broker_core::message_store::{
     Cache, FileRange, MessageLost, MessageStore, StoredMessage, check_records,
 };
+use broker_core::router::Message;
 use broker_process::sync::lock;
 use tokio::sync::{Notify, watch};
 
 pub use files::SegmentFiles;
-pub use listing::Moment;
+pub use manifest::Watermark;
 pub use spill::{SpillStats, SpillStore};
 use table::Table;
 
@@ -34,7 +34,7 @@ const DAMAGE_SEEN: u64 = 0;
 
 /// The part of a segment that a snapshot references. Keeps the file alive.
 #[derive(Debug, Clone)]
-pub struct Listed {
+pub struct SegmentRef {
     /// Unique across the cluster: a peer's copy has the same bytes, or a prefix of them.
     pub id: u64,
     /// Its bytes.
@@ -52,13 +52,13 @@ pub struct SegmentDamaged {
     offset: u64,
 }
 
-impl Listed {
+impl SegmentRef {
     /// Reads and verifies the whole range. Blocks.
     ///
     /// # Errors
     /// [`SegmentDamaged`], or the reason why the file can't be opened.
     pub fn check(&self) -> io::Result<()> {
-        self.range.read(0, 1).map_err(|error| listing::as_damage(error, self.id, 0))?;
+        self.range.read(0, 1).map_err(|error| manifest::as_damage(error, self.id, 0))?;
         let damaged = |offset| io::Error::other(SegmentDamaged { id: self.id, offset });
         check_records(&self.range).map_err(damaged)
     }
@@ -182,7 +182,7 @@ impl MessageStore for Segments {
         if self.lost.borrow().is_none() {
             // Without the marker, the next process would find the corruption just as late.
             let _ = self.files.write(DAMAGE_SEEN, 0, &[]);
-            self.lost.send_replace(Some(broker_process::telemetry::Chain(lost).to_string()));
+            self.lost.send_replace(Some(broker_process::telemetry::ErrorChain(lost).to_string()));
         }
     }
 

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use broker_core::message_store::{MessageLost, MessageStore, StoredMessage};
 use broker_core::router::Message;
-use broker_core::stored::{MessageLost, MessageStore, StoredMessage};
-use broker_process::vital;
+use broker_process::critical;
 
 use super::Segments;
-use super::files::Folder;
+use super::files::SegmentDirectory;
 
 /// Size at which a segment is sealed.
 const SEGMENT_BYTES: u64 = 64 << 20;
@@ -73,11 +73,12 @@ impl SpillStore {
     /// # Errors
     /// The directory cannot be read, or the thread cannot be started.
     pub fn open(directory: &Path, cache_bytes_max: u64, random: u64) -> io::Result<Self> {
-        let files = Arc::new(Folder::new(directory)?);
+        let files = Arc::new(SegmentDirectory::new(directory)?);
         let segments = Arc::new(Segments::open(files, SEGMENT_BYTES, random)?);
         let is_closed = Arc::<AtomicBool>::default();
         let (own, ends) = (Arc::clone(&segments), Arc::clone(&is_closed));
-        let work = move || vital::thread("the spill thread", || run(&own, cache_bytes_max, &ends));
+        let work =
+            move || critical::thread("the spill thread", || run(&own, cache_bytes_max, &ends));
         let handle = Some(thread::Builder::new().name("spill".to_owned()).spawn(work)?);
         Ok(Self { segments, cache_bytes_max, thread: Arc::new(Thread { is_closed, handle }) })
     }

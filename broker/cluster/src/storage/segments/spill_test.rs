@@ -93,7 +93,8 @@ fn messages_stay_in_memory_while_they_cant_be_written_and_leave_it_later() {
 #[test]
 fn more_segments_than_stay_open_can_be_read() {
     let directory = tempfile::tempdir().unwrap();
-    let segments = Segments::open(Arc::new(Folder::new(directory.path()).unwrap()), 1, 0).unwrap();
+    let segments =
+        Segments::open(Arc::new(SegmentDirectory::new(directory.path()).unwrap()), 1, 0).unwrap();
     let kept = (0..300).map(|number| segments.keep(message(number, 9)));
     let messages: Vec<_> = kept.inspect(|_| segments.spill(0).unwrap()).collect();
     assert_eq!(files(directory.path()), 300);

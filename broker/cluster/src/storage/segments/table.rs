@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use broker_core::stored::{Block, ReadAt, is_damage};
+use broker_core::message_store::{Block, ReadAt, is_damage};
 
 use super::files::SegmentFiles;
-use super::{Listed, SpillStats};
+use super::{SegmentRef, SpillStats};
 
 /// Bytes between fsyncs, so that a large flush does not stall the write-ahead log.
 const SYNC_BYTES: u64 = 8 << 20;
@@ -52,7 +52,7 @@ pub(super) struct Table {
     /// The segment being appended to. Only the process that created a segment appends to it.
     pub(super) active: Option<u64>,
     /// The segments referenced by the snapshot on disk.
-    pub(super) committed: Vec<Listed>,
+    pub(super) committed: Vec<SegmentRef>,
     /// The number of erasures reflected in the rows.
     pub(super) erasures: u64,
     last_id: u64,

@@ -3,18 +3,18 @@
 use super::action::{ConnectionPlace, WorkerIndex};
 use crate::claim::Claim;
 use crate::claim::message::RequestId;
-use crate::claim::taking::Taking;
+use crate::claim::takeover::Takeover;
 use crate::types::{ClientId, Millis, NodeId};
 
 #[derive(Debug)]
 pub(super) struct Entry<S> {
-    pub(super) held: Option<Held>,
+    pub(super) held: Option<HeldClaim>,
     /// Boxed, because few entries have a pending claim.
     pub(super) pending: Option<Box<Pending<S>>>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Held {
+pub(super) struct HeldClaim {
     pub(super) worker: WorkerIndex,
     pub(super) claim: Claim,
     /// Gives `Option<Held>` a niche, which saves eight bytes per client ID.
@@ -23,7 +23,7 @@ pub(super) struct Held {
 
 const _: () = assert!(size_of::<Entry<()>>() <= 32);
 
-impl Held {
+impl HeldClaim {
     pub(super) const fn new(worker: WorkerIndex, claim: Claim) -> Self {
         Self { worker, claim, _tag: false }
     }
@@ -43,18 +43,18 @@ pub(super) enum Phase<S> {
     /// Waits for the arbiter's answer.
     Asked { request: RequestId, deadline: Millis },
     /// Granted; waits for the previous holders to release the client ID.
-    Taking(Taking<S>),
+    Taking(Takeover<S>),
 }
 
 #[derive(Debug)]
 pub(super) struct Extraction {
     pub(super) client_id: ClientId,
     pub(super) claim: Claim,
-    pub(super) whom: Whom,
+    pub(super) whom: Recipient,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Whom {
+pub(super) enum Recipient {
     /// A connection of this node.
     Here,
     /// Another node.
@@ -75,14 +75,14 @@ impl<S> Entry<S> {
         }
     }
 
-    pub(super) fn taking(&self) -> Option<&Taking<S>> {
+    pub(super) fn taking(&self) -> Option<&Takeover<S>> {
         match self.pending.as_deref() {
             Some(Pending { phase: Phase::Taking(taking), .. }) => Some(taking),
             _ => None,
         }
     }
 
-    pub(super) fn taking_mut(&mut self) -> Option<&mut Taking<S>> {
+    pub(super) fn taking_mut(&mut self) -> Option<&mut Takeover<S>> {
         match self.pending.as_deref_mut() {
             Some(Pending { phase: Phase::Taking(taking), .. }) => Some(taking),
             _ => None,

@@ -2,9 +2,9 @@
 
 use super::NodeClaims;
 use super::action::ClaimAnswer;
-use super::entry::{Entry, Held, Pending, Phase, Whom};
+use super::entry::{Entry, HeldClaim, Pending, Phase, Recipient};
 use crate::claim::message::{Denial, RequestId, ToArbiter, ToPeer};
-use crate::claim::taking::Taking;
+use crate::claim::takeover::Takeover;
 use crate::claim::{Claim, TAKE_OVER_MILLIS_MAX};
 use crate::types::{ClientId, Millis, NodeId};
 
@@ -59,13 +59,13 @@ impl<S> NodeClaims<S> {
         }
         match held_here {
             Some(held) => {
-                self.extract(held.worker, client_id, claim, clean_start, Whom::Here);
+                self.extract(held.worker, client_id, claim, clean_start, Recipient::Here);
                 previous.push(self.node);
             }
             None => cleared.push(self.node),
         }
         let deadline = now.plus(TAKE_OVER_MILLIS_MAX);
-        let taking = Taking::new(claim, previous, cleared);
+        let taking = Takeover::new(claim, previous, cleared);
         let complete = taking.is_complete();
         if let Some(pending) =
             self.entries.get_mut(client_id).and_then(|entry| entry.pending.as_mut())
@@ -89,7 +89,7 @@ impl<S> NodeClaims<S> {
         let claim = taking.claim;
         let (cleared, session) = taking.finish();
         let session = session.filter(|_| !clean_start);
-        entry.held = Some(Held::new(place.worker, claim));
+        entry.held = Some(HeldClaim::new(place.worker, claim));
         self.answer(place, client_id.clone(), ClaimAnswer::Granted { claim, session });
         self.tell_arbiter(ToArbiter::Settled { client_id: client_id.clone(), claim, cleared });
         self.skip_deadlines();

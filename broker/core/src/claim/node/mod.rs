@@ -1,16 +1,16 @@
 //! A node's registry of held and pending client ID claims. Pure.
 
 mod action;
-mod alone;
 mod entry;
 mod grant;
-mod let_go;
+mod isolated;
+mod release;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use self::alone::Alone;
-use self::entry::{Entry, Extraction, Pending, Phase, Whom};
+use self::entry::{Entry, Extraction, Pending, Phase, Recipient};
+use self::isolated::Isolated;
 use self::report::Report;
 use super::message::{FromArbiter, RequestId, ToArbiter, ToPeer};
 use super::{Claim, GRANT_MILLIS_MAX, STEP_CLAIMS_MAX, skip_over};
@@ -33,7 +33,7 @@ pub struct NodeClaims<S> {
     deadlines: VecDeque<(Millis, ClientId)>,
     taking_deadlines: VecDeque<(Millis, ClientId, Claim)>,
     actions: Vec<NodeAction<S>>,
-    alone: Alone,
+    alone: Isolated,
     report: Report,
     /// Take-overs that may still wait for a node whose link is down.
     unlinked: VecDeque<ClientId>,
@@ -56,7 +56,7 @@ impl<S> NodeClaims<S> {
             deadlines: VecDeque::new(),
             taking_deadlines: VecDeque::new(),
             actions: Vec::new(),
-            alone: Alone::default(),
+            alone: Isolated::default(),
             report: Report::default(),
             unlinked: VecDeque::new(),
         }
@@ -161,11 +161,11 @@ impl<S> NodeClaims<S> {
             return;
         };
         match whom {
-            Whom::Here => self.taken_over(self.node, &client_id, claim, session),
-            Whom::Peer(node) => {
+            Recipient::Here => self.taken_over(self.node, &client_id, claim, session),
+            Recipient::Peer(node) => {
                 self.send(node, ToPeer::TakenOver { client_id, claim, session });
             }
-            Whom::Nobody { held } => {
+            Recipient::Nobody { held } => {
                 self.tell_arbiter(ToArbiter::Release { client_id, claim: held });
             }
         }

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use super::NodeClaims;
 use super::action::NodeAction;
 use super::entry::{Entry, Phase};
-use crate::claim::message::{Holding, RequestId, ToArbiter};
+use crate::claim::message::{ReportedClaim, RequestId, ToArbiter};
 use crate::claim::{REPORT_PART_MAX, STEP_CLAIMS_MAX};
 use crate::types::{ClientId, NodeId};
 
@@ -121,10 +121,13 @@ impl<S> NodeClaims<S> {
 }
 
 /// The claims of as many entries as fit into a part.
-fn part_of<'a, S: 'a>(entries: impl Iterator<Item = (&'a ClientId, &'a Entry<S>)>) -> Vec<Holding> {
+fn part_of<'a, S: 'a>(
+    entries: impl Iterator<Item = (&'a ClientId, &'a Entry<S>)>,
+) -> Vec<ReportedClaim> {
     let (mut held, mut bytes) = (Vec::new(), 0);
     for (client_id, entry) in entries.take(REPORT_PART_MAX) {
-        let holding = |claim, settled| Holding { client_id: client_id.clone(), claim, settled };
+        let holding =
+            |claim, settled| ReportedClaim { client_id: client_id.clone(), claim, settled };
         held.extend(entry.held.map(|held| holding(held.claim, true)));
         held.extend(entry.taking().map(|taking| holding(taking.claim, false)));
         bytes += client_id.as_str().len();

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::super::close::WillFate;
+use super::super::close::WillAction;
 use super::super::connect::recheck;
 use super::super::{Claim, Effect, Engine};
-use super::lost::End;
-use super::settle::Verdict;
-use super::{Reach, Wait};
+use super::outcomes::ProposalResult;
+use super::retry::PendingDetach;
+use super::{CommitLevel, Completion};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
@@ -15,7 +15,7 @@ use crate::connection::{Connections, PendingConnect, Stage, Will, slot_of};
 use crate::engine::EngineConfig;
 use crate::engine::durable::DurablePart;
 use crate::engine::events::Attempt;
-use crate::engine::parts::{Proposals, Registry};
+use crate::engine::views::{Proposals, Registry};
 use crate::router::Message;
 use crate::session::{DurableView, SessionSlot, SessionState, Sessions};
 use crate::state::{AttachForm, MessageForm, Operation, SessionView, WillForm, packet_id_of};
@@ -24,7 +24,7 @@ use crate::types::{ClientId, ConnectionId, Millis};
 
 /// A client whose CONNACK waits for the replicated state.
 #[derive(Debug)]
-pub(in crate::engine) struct Arrival {
+pub(in crate::engine) struct PendingAttach {
     connection: ConnectionId,
     client_id: ClientId,
     claim: Claim,
@@ -32,9 +32,14 @@ pub(in crate::engine) struct Arrival {
 
 impl Engine {
     /// Handles the outcome of a proposal to discard a durable session.
-    pub(super) fn discarded(&mut self, now: Millis, arrival: Arrival, verdict: Verdict) {
+    pub(super) fn discarded(
+        &mut self,
+        now: Millis,
+        arrival: PendingAttach,
+        verdict: ProposalResult,
+    ) {
         let refusal = match verdict {
-            Verdict::Done => None,
+            ProposalResult::Done => None,
             verdict => Some(not_attached(verdict)),
         };
         if let Some(pending) = self.admit(now, &arrival, refusal) {
@@ -62,8 +67,8 @@ impl Engine {
             self.auto_subscriptions_of(options, pending.client_id.as_str(), username.as_deref());
         // All brokers must know a new subscription before it is confirmed to the client.
         let reach = match subscriptions.is_empty() {
-            true => Reach::AppliedHere,
-            false => Reach::AppliedEverywhere,
+            true => CommitLevel::AppliedHere,
+            false => CommitLevel::AppliedEverywhere,
         };
         let attach = AttachForm {
             client_id: pending.client_id.as_str(),
@@ -79,16 +84,21 @@ impl Engine {
             false => Operation::Attach(attach),
         };
         let client_id = pending.client_id.clone();
-        let arrival = Arrival { connection: id, client_id, claim };
-        self.durable.push_operation(&operation, Wait::Attach(arrival), reach);
+        let arrival = PendingAttach { connection: id, client_id, claim };
+        self.durable.push_operation(&operation, Completion::Attach(arrival), reach);
         self.connections.set_stage(id, Stage::Attaching(pending));
     }
 
     /// Handles the outcome of an Attach.
-    pub(super) fn attached(&mut self, now: Millis, arrival: Arrival, verdict: Verdict) {
+    pub(super) fn attached(
+        &mut self,
+        now: Millis,
+        arrival: PendingAttach,
+        verdict: ProposalResult,
+    ) {
         self.durable.note_attached(now, &arrival.client_id, arrival.claim, verdict);
-        let Verdict::Attached { attachment, session_present } = verdict else {
-            self.counters.limits.durable_sessions += u64::from(verdict == Verdict::Full);
+        let ProposalResult::Attached { attachment, session_present } = verdict else {
+            self.counters.limits.durable_sessions += u64::from(verdict == ProposalResult::Full);
             self.admit(now, &arrival, Some(not_attached(verdict)));
             return;
         };
@@ -106,8 +116,8 @@ impl Engine {
             // The next connection must not resume a session that was never confirmed.
             _ => {
                 let expiry_seconds = (!session_present).then_some(0);
-                let end = End::of_nobody(arrival.client_id, attachment);
-                self.proposals().propose_end(End { expiry_seconds, ..end });
+                let end = PendingDetach::of_nobody(arrival.client_id, attachment);
+                self.proposals().propose_end(PendingDetach { expiry_seconds, ..end });
             }
         }
     }
@@ -117,10 +127,10 @@ impl Engine {
     fn admit(
         &mut self,
         now: Millis,
-        arrival: &Arrival,
+        arrival: &PendingAttach,
         refusal: Option<ReasonCode>,
     ) -> Option<Box<PendingConnect>> {
-        let Arrival { connection, client_id, claim } = arrival;
+        let PendingAttach { connection, client_id, claim } = arrival;
         let pending = self.connections.take_attaching(*connection);
         let refusal = match &pending {
             _ if refusal.is_some() => refusal,
@@ -151,7 +161,7 @@ impl Engine {
     fn begin_durable(
         &mut self,
         now: Millis,
-        arrival: &Arrival,
+        arrival: &PendingAttach,
         mut pending: Box<PendingConnect>,
         attachment: u64,
         view: SessionView,
@@ -193,7 +203,7 @@ impl Engine {
         &mut self,
         now: Millis,
         slot: SessionSlot,
-        fate: WillFate,
+        fate: WillAction,
     ) {
         self.proposals().flush_session(slot);
         self.queue_rest_of_retained(now, slot);
@@ -206,15 +216,15 @@ impl Engine {
             && !has_group
             && session.expiry_seconds > 0
             && self.config.clients_max == 0;
-        let drops_will = view.has_will && fate == WillFate::Dropped;
+        let drops_will = view.has_will && fate == WillAction::Dropped;
         let (client_id, claim) = (session.client_id.clone(), session.claim);
         let expiry_seconds = Some(session.expiry_seconds);
         let live = self.registry().live_groups(slot);
-        self.proposals().propose_end(End {
+        self.proposals().propose_end(PendingDetach {
             client_id: client_id.clone(),
             attachment,
             sent_to,
-            is_will_dropped: fate == WillFate::Dropped,
+            is_will_dropped: fate == WillAction::Dropped,
             expiry_seconds,
             live,
             is_quiet,
@@ -254,9 +264,13 @@ impl Proposals<'_> {
             true => Operation::DiscardClaimed { claim, client_id: name },
             false => Operation::Discard { client_id: name },
         };
-        let arrival = Arrival { connection: id, client_id: client_id.clone(), claim };
+        let arrival = PendingAttach { connection: id, client_id: client_id.clone(), claim };
         // The old session's will may need validation, which `AppliedHere` waits for.
-        self.durable.push_operation(&operation, Wait::Discard(arrival), Reach::AppliedHere);
+        self.durable.push_operation(
+            &operation,
+            Completion::Discard(arrival),
+            CommitLevel::AppliedHere,
+        );
         self.connections.set_stage(id, Stage::Attaching(pending));
     }
 }
@@ -328,11 +342,11 @@ impl Connections {
 }
 
 /// The CONNACK reason code for a failed attach or discard.
-pub(super) const fn not_attached(verdict: Verdict) -> ReasonCode {
+pub(super) const fn not_attached(verdict: ProposalResult) -> ReasonCode {
     match verdict {
-        Verdict::Full => ReasonCode::QuotaExceeded,
+        ProposalResult::Full => ReasonCode::QuotaExceeded,
         // A newer connection has taken over the session.
-        Verdict::Stale => ReasonCode::ServerBusy,
+        ProposalResult::Stale => ReasonCode::ServerBusy,
         _ => ReasonCode::ServerUnavailable,
     }
 }

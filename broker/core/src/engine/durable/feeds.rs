@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use super::settle::Verdict;
-use super::{DurablePart, Reach, Wait};
+use super::outcomes::ProposalResult;
+use super::{CommitLevel, Completion, DurablePart};
 use crate::cluster_state::Feature;
 use crate::codec::packet::Publish;
 use crate::connection::PauseReason;
-use crate::engine::parts::Proposals;
 use crate::engine::publish::expiry;
+use crate::engine::views::Proposals;
 use crate::engine::{DropReason, Engine};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::{Message, Route};
@@ -27,7 +27,7 @@ const OFFER_BYTES: usize = 256;
 
 /// An engine's feed state. It allocates nothing until a feed exists.
 #[derive(Debug, Default)]
-pub(super) struct Feeding {
+pub(super) struct FeedProposals {
     offered_bytes: usize,
     /// Connections paused until the Raft log catches up, without duplicates.
     slowed: Vec<ConnectionId>,
@@ -46,8 +46,8 @@ impl Engine {
     }
 
     /// Handles the outcome of a fire-and-forget proposal.
-    pub(super) fn offered(&mut self, now: Millis, bytes: usize, verdict: Verdict) {
-        if super::lost::is_lost(verdict) {
+    pub(super) fn offered(&mut self, now: Millis, bytes: usize, verdict: ProposalResult) {
+        if super::retry::is_lost(verdict) {
             self.counters.dropped.count(DropReason::QueueFull);
         }
         let Some(durable) = self.durable.get_mut() else { return };
@@ -121,11 +121,11 @@ impl DurablePart {
     }
 
     /// Accounts for a fire-and-forget message until [`Engine::offered`].
-    pub(super) fn begin_offer(&mut self, message: &Message) -> Wait {
-        let Some(durable) = self.get_mut() else { return Wait::Nothing };
+    pub(super) fn begin_offer(&mut self, message: &Message) -> Completion {
+        let Some(durable) = self.get_mut() else { return Completion::Nothing };
         let bytes = message.bytes() + OFFER_BYTES;
         durable.feeding.offered_bytes += bytes;
-        Wait::Offer(bytes)
+        Completion::Offer(bytes)
     }
 }
 
@@ -166,7 +166,7 @@ impl Proposals<'_> {
             None => FeedOperation::Offer { stamp, message },
             Some(_) => FeedOperation::Publish { feed, stamp: Cow::Owned(stamp), message },
         };
-        self.durable.push_operation(&Operation::Feed(offer), wait, Reach::Committed);
+        self.durable.push_operation(&Operation::Feed(offer), wait, CommitLevel::Committed);
     }
 
     /// Proposes a will, delayed message or `$SYS` value if a feed matches it.

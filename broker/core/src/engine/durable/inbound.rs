@@ -3,13 +3,13 @@
 use super::super::output::AckPacket;
 use super::super::publish::{Publisher, expiry};
 use super::super::{DropReason, Engine, EngineConfig, ProposalId};
-use super::{ForState, Reach, Wait};
+use super::{CommitLevel, Completion, DurableRecipients};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::slot_of;
 use crate::engine::durable::DurablePart;
-use crate::engine::parts::{Deliveries, Proposals};
+use crate::engine::views::{Deliveries, Proposals};
 use crate::feed::Stamp;
 use crate::forward::Forwarded;
 use crate::router::{Message, Route};
@@ -64,7 +64,7 @@ impl Proposals<'_> {
         now: Millis,
         publish: &Publish<'_>,
         published: Published,
-        for_state: &mut ForState,
+        for_state: &mut DurableRecipients,
     ) -> Proposed {
         let may_matter = !for_state.is_empty()
             || published.is_retained
@@ -86,7 +86,7 @@ impl Proposals<'_> {
         now: Millis,
         publish: &Publish<'_>,
         published: Published,
-        for_state: &mut ForState,
+        for_state: &mut DurableRecipients,
     ) -> Proposed {
         let Some(durable) =
             self.durable.proposer().filter(|d| d.keeps_sessions || published.is_fed)
@@ -116,7 +116,7 @@ impl Proposals<'_> {
         let mut is_retained = published.is_retained;
         if is_full {
             self.counters.dropped.count(DropReason::QueueFull);
-            (*for_state, is_retained) = (ForState::NONE, false);
+            (*for_state, is_retained) = (DurableRecipients::NONE, false);
             // A negative PUBREC ends the exchange. MQTT 3.1.1 has none.
             is_remembered &= slot.is_some_and(|slot| !self.deliveries().is_v5_session(slot));
         }
@@ -148,14 +148,19 @@ impl Proposals<'_> {
         Proposed { proposal: Some(proposal), is_full }
     }
 
-    fn wait_of(&mut self, published: Published, proposal: ProposalId, message: &Message) -> Wait {
+    fn wait_of(
+        &mut self,
+        published: Published,
+        proposal: ProposalId,
+        message: &Message,
+    ) -> Completion {
         match published.publisher.session() {
-            _ if published.is_awaited => Wait::Ack(proposal),
+            _ if published.is_awaited => Completion::Ack(proposal),
             Some(slot) if published.is_fed => {
                 self.slow_if_ahead(slot);
                 self.durable.begin_offer(message)
             }
-            _ => Wait::Nothing,
+            _ => Completion::Nothing,
         }
     }
 
@@ -187,7 +192,11 @@ impl Proposals<'_> {
             message: MessageForm::of(message),
         });
         let proposal = self.proposal_ids.next();
-        self.durable.push_operation(&operation, Wait::Delay(proposal), Reach::Committed);
+        self.durable.push_operation(
+            &operation,
+            Completion::Delay(proposal),
+            CommitLevel::Committed,
+        );
         Some(proposal)
     }
 
@@ -230,18 +239,22 @@ impl DurablePart {
         &self,
         now: Millis,
         qos: QoS,
-    ) -> Option<ForState> {
+    ) -> Option<DurableRecipients> {
         let durable = self.get().filter(|_| qos != QoS::AtMostOnce)?;
         let is_known = durable.store.is_confirmed_at(now);
         let notes_served = durable.store.has_feature(Feature::PublishAnywhere);
-        (!is_known).then(|| ForState::of_unknown(notes_served))
+        (!is_known).then(|| DurableRecipients::of_unknown(notes_served))
     }
 
     /// Proposes a message for durable group members, without awaiting the commit.
-    pub(in crate::engine) fn propose_left(&mut self, message: &Message, for_state: &ForState) {
+    pub(in crate::engine) fn propose_left(
+        &mut self,
+        message: &Message,
+        for_state: &DurableRecipients,
+    ) {
         if !for_state.is_empty() {
             let operation = publish_operation(message, None, for_state, false, None);
-            self.push_publish(&operation, false, Wait::Nothing);
+            self.push_publish(&operation, false, Completion::Nothing);
         }
     }
 
@@ -249,7 +262,7 @@ impl DurablePart {
     pub(in crate::engine) fn propose_forwarded(
         &mut self,
         forwarded: &Forwarded<'_>,
-        for_state: &ForState,
+        for_state: &DurableRecipients,
     ) {
         if !for_state.is_empty()
             && let Ok(message) = Message::new(&forwarded.publish, forwarded.expires_at)
@@ -258,8 +271,8 @@ impl DurablePart {
         }
     }
 
-    fn push_publish(&mut self, operation: &Operation<'_>, is_retained: bool, wait: Wait) {
-        self.push_operation(operation, wait, Reach::Committed);
+    fn push_publish(&mut self, operation: &Operation<'_>, is_retained: bool, wait: Completion) {
+        self.push_operation(operation, wait, CommitLevel::Committed);
         if let Some(durable) = self.get_mut() {
             durable.has_retained |= is_retained;
         }
@@ -275,7 +288,7 @@ impl DurablePart {
 fn publish_operation<'a>(
     message: &'a Message,
     publisher: Option<PublisherForm<'a>>,
-    for_state: &'a ForState,
+    for_state: &'a DurableRecipients,
     is_retained: bool,
     stamp: Option<Stamp>,
 ) -> Operation<'a> {

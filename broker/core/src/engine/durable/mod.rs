@@ -6,29 +6,29 @@
 
 mod attach;
 mod feeds;
-mod for_state;
+mod idempotency;
 mod inbound;
-mod keyed;
-mod lost;
 mod outbound;
-mod ready;
-mod settle;
+mod outcomes;
+mod recipients;
+mod retry;
 mod subscribe;
+mod wake;
 mod wills;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(super) use for_state::ForState;
+pub(super) use idempotency::KeyedPublisher;
 pub(super) use inbound::{Proposed, Published};
-pub(super) use keyed::Keyed;
-pub(super) use lost::is_lost;
-pub(super) use settle::{Verdict, Wait};
+pub(super) use outcomes::{Completion, ProposalResult};
+pub(super) use recipients::DurableRecipients;
+pub(super) use retry::is_lost;
 pub(super) use wills::WillEnd;
 
 use super::{DropReason, Effect, Engine, ProposalId};
 use crate::engine::events::Events;
-use crate::engine::parts::Proposals;
+use crate::engine::views::Proposals;
 use crate::router::Route;
 use crate::session::SessionSlot;
 use crate::state::{Operation, Outbound, ReplicatedState};
@@ -39,7 +39,7 @@ const BATCH_BYTES: usize = 256 * 1024;
 
 /// The replication progress that a batch must reach before its outcome is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reach {
+pub enum CommitLevel {
     /// Committed lazily with later proposals, because no client is waiting.
     Later,
     /// Committed by a quorum.
@@ -54,8 +54,8 @@ pub enum Reach {
 #[derive(Debug)]
 struct Batch {
     operations: Vec<u8>,
-    waits: Vec<Wait>,
-    reach: Reach,
+    waits: Vec<Completion>,
+    reach: CommitLevel,
 }
 
 /// An engine's state for durable sessions.
@@ -66,7 +66,7 @@ pub(super) struct Durable {
     keeps_sessions: bool,
     /// See [`Engine::leave_wills`].
     leaves_wills: bool,
-    feeding: feeds::Feeding,
+    feeding: feeds::FeedProposals,
     /// The worker's index in the replicated state.
     worker: u8,
     open: Option<Batch>,
@@ -75,10 +75,10 @@ pub(super) struct Durable {
     /// Batches that are complete and not yet proposed, in order.
     sealed: Vec<Batch>,
     /// The completion actions of proposed batches.
-    proposed: HashMap<ProposalId, Vec<Wait>>,
+    proposed: HashMap<ProposalId, Vec<Completion>>,
     /// Proposals that await a retry.
-    lost: lost::Lost,
-    unseen: Option<ready::Unseen>,
+    lost: retry::Retries,
+    unseen: Option<wake::SnapshotScan>,
     /// Sessions with acknowledgements in this iteration, without duplicates.
     marked: Vec<(SessionSlot, u32)>,
     /// Reused from session to session.
@@ -146,13 +146,13 @@ impl Engine {
             store,
             keeps_sessions: true,
             leaves_wills: false,
-            feeding: feeds::Feeding::default(),
+            feeding: feeds::FeedProposals::default(),
             worker: self.config.worker,
             open: None,
             has_retained: false,
             sealed: Vec::new(),
             proposed: HashMap::new(),
-            lost: lost::Lost::default(),
+            lost: retry::Retries::default(),
             unseen: None,
             marked: Vec::new(),
             buffer: Vec::new(),
@@ -207,12 +207,17 @@ impl Proposals<'_> {
 
 impl DurablePart {
     /// Adds an operation to this iteration's batches.
-    pub(super) fn push_operation(&mut self, operation: &Operation<'_>, wait: Wait, reach: Reach) {
+    pub(super) fn push_operation(
+        &mut self,
+        operation: &Operation<'_>,
+        wait: Completion,
+        reach: CommitLevel,
+    ) {
         let Some(durable) = self.get_mut() else { return };
-        // A different `Reach` starts a new batch, so that no client waits longer than needed.
+        // A different `CommitLevel` starts a new batch, so that no client waits longer than needed.
         // Unawaited operations join any batch.
         let is_apart =
-            |batch: &Batch| batch.reach != reach && batch.reach.min(reach) != Reach::Later;
+            |batch: &Batch| batch.reach != reach && batch.reach.min(reach) != CommitLevel::Later;
         let is_full = |batch: &Batch| is_apart(batch) || batch.operations.len() >= BATCH_BYTES;
         if durable.open.as_ref().is_some_and(is_full) {
             durable.sealed.extend(durable.open.take());

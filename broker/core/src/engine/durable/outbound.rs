@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
-use super::super::close::WillFate;
+use super::super::close::WillAction;
 use super::super::outgoing::Sent;
 use super::super::output::AckPacket;
 use super::super::{DropReason, Engine};
-use super::lost::is_lost;
-use super::settle::Verdict;
-use super::{Reach, Wait};
+use super::outcomes::ProposalResult;
+use super::retry::is_lost;
+use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::connection::ConnectionSlot;
 use crate::engine::durable::DurablePart;
-use crate::engine::parts::{Deliveries, Proposals};
-use crate::engine::trace::Lost;
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::{Deliveries, Proposals};
+use crate::message_store::MessageLost;
 use crate::retained::RetainedMessage;
 use crate::session::{Delivery, ReaderTag, RetainedCursor, SessionSlot, Sessions, Since};
 use crate::state::{LeaseEnd, MessageForm, Operation, Outbound, SessionRef, packet_id_of, seq_of};
-use crate::stored::MessageLost;
 use crate::types::{ConnectionId, Millis, PacketId, QoS};
 
 /// Messages read from the state at a time.
@@ -81,7 +81,7 @@ impl Engine {
     pub(super) fn close_stale(&mut self, now: Millis, connection: ConnectionSlot) {
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             let fault = Some(ReasonCode::SessionTakenOver.into());
-            self.close(now, id, fault, WillFate::Published);
+            self.close(now, id, fault, WillAction::Published);
         }
     }
 
@@ -91,7 +91,7 @@ impl Engine {
         self.durable.message_lost(lost);
         if let Some(id) = self.connections.at(connection).map(|state| state.id) {
             let fault = Some(ReasonCode::ImplementationSpecificError.into());
-            self.close(now, id, fault, WillFate::Published);
+            self.close(now, id, fault, WillAction::Published);
         }
     }
 
@@ -102,7 +102,7 @@ impl Engine {
         slot: SessionSlot,
         serial: u32,
         cursor: RetainedCursor,
-        verdict: Verdict,
+        verdict: ProposalResult,
     ) {
         let Some(session) = self.sessions.get_mut(slot).filter(|s| s.serial == serial) else {
             return;
@@ -151,7 +151,7 @@ impl Proposals<'_> {
         };
         if may_take == Some(false) {
             self.counters.dropped.receive_denied += 1;
-            self.outputs().tap(|tap| tap.lost_kept(slot, &message, Lost::Denied));
+            self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
         }
         if may_take != Some(true) {
             self.finish_seq(slot, seq);
@@ -162,7 +162,7 @@ impl Proposals<'_> {
         match answer {
             Some(true) => session.in_flight.push_at(packet_id, qos),
             Some(false) => {
-                self.outputs().tap(|tap| tap.lost_kept(slot, &message, Lost::Denied));
+                self.outputs().tap(|tap| tap.lost_kept(slot, &message, TracedDrop::Denied));
                 self.finish_seq(slot, seq);
                 return None;
             }
@@ -255,21 +255,22 @@ impl Proposals<'_> {
         let session = SessionRef { client_id: client_id.as_str(), attachment };
         if !acknowledged.is_empty() {
             let seqs = acknowledged.clone();
-            let wait = connection.map_or(Wait::Nothing, |id| Wait::Acknowledge(id, seqs));
+            let wait =
+                connection.map_or(Completion::Nothing, |id| Completion::Acknowledge(id, seqs));
             let operation = Operation::Acknowledge { session, seqs: acknowledged };
-            self.durable.push_operation(&operation, wait, Reach::Later);
+            self.durable.push_operation(&operation, wait, CommitLevel::Later);
         }
         if !received.is_empty() {
             let ids = received.iter().map(|seq| packet_id_of(*seq)).collect();
-            let wait = connection.map_or(Wait::Nothing, |id| Wait::Receive(id, ids));
+            let wait = connection.map_or(Completion::Nothing, |id| Completion::Receive(id, ids));
             let operation = Operation::Receive { session, seqs: received };
-            self.durable.push_operation(&operation, wait, Reach::Committed);
+            self.durable.push_operation(&operation, wait, CommitLevel::Committed);
         }
         if !packet_ids.is_empty() {
             let ids = packet_ids.clone();
-            let wait = connection.map_or(Wait::Nothing, |id| Wait::Release(id, ids));
+            let wait = connection.map_or(Completion::Nothing, |id| Completion::Release(id, ids));
             let operation = Operation::Release { session, packet_ids };
-            self.durable.push_operation(&operation, wait, Reach::Committed);
+            self.durable.push_operation(&operation, wait, CommitLevel::Committed);
         }
     }
 
@@ -289,7 +290,7 @@ impl Proposals<'_> {
         let topic = Some(message.topic().into());
         let filter = Arc::clone(&cursor.filter);
         let again = RetainedCursor { filter, after: None, topic, ..*cursor };
-        let wait = Wait::Deliver(slot, serial, Box::new(again));
+        let wait = Completion::Deliver(slot, serial, Box::new(again));
         self.queue_retained(slot, message, qos, cursor, wait);
         true
     }
@@ -301,7 +302,7 @@ impl Proposals<'_> {
         message: &RetainedMessage,
         qos: QoS,
         cursor: &RetainedCursor,
-        wait: Wait,
+        wait: Completion,
     ) {
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
         let operation = Operation::Deliver {
@@ -311,7 +312,7 @@ impl Proposals<'_> {
             subscription_id: cursor.id,
             message: MessageForm::of(message),
         };
-        self.durable.push_operation(&operation, wait, Reach::Committed);
+        self.durable.push_operation(&operation, wait, CommitLevel::Committed);
     }
 }
 

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use super::super::subscribe::{SubscribeAnswer, Waiting};
 use super::super::{Engine, InterestSeq};
-use super::settle::Verdict;
-use super::{Reach, Wait};
+use super::outcomes::ProposalResult;
+use super::{CommitLevel, Completion};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, Unsubscribe};
 use crate::engine::events::Event;
 use crate::engine::hooks::{ruled_filter, ruled_subscriptions};
-use crate::engine::parts::Proposals;
 use crate::engine::streams::Served;
-use crate::hooks::Ruling;
+use crate::engine::views::Proposals;
+use crate::hooks::HookResult;
 use crate::session::{DurableView, SessionSlot, Sessions, Subscription, SubscriptionState};
 use crate::state::{Operation, SessionRef};
 use crate::topic::is_shared;
@@ -43,7 +43,7 @@ impl Engine {
         id: ConnectionId,
         slot: SessionSlot,
         subscribe: &Subscribe<'_>,
-        (rulings, served): (&[Ruling], &Served),
+        (rulings, served): (&[HookResult], &Served),
     ) {
         let mut filters = Vec::new();
         for (position, filter) in ruled_subscriptions(subscribe, rulings).enumerate() {
@@ -60,7 +60,7 @@ impl Engine {
             filters.iter().flatten().map(state_of).collect();
         let answer = Box::new(DurableSubscribe { packet_id: subscribe.packet_id, filters });
         if self.proposals().has_all(slot, &answer) {
-            return self.durable_subscribed(now, id, *answer, Verdict::Done);
+            return self.durable_subscribed(now, id, *answer, ProposalResult::Done);
         }
         self.sessions.subscriptions_change(slot);
         if let Some(view) = self.sessions.view_mut(slot) {
@@ -71,8 +71,8 @@ impl Engine {
         let operation = Operation::Subscribe { session, subscriptions };
         self.durable.push_operation(
             &operation,
-            Wait::Subscribe(id, answer),
-            Reach::AppliedEverywhere,
+            Completion::Subscribe(id, answer),
+            CommitLevel::AppliedEverywhere,
         );
     }
 
@@ -82,7 +82,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         subscribe: DurableSubscribe,
-        verdict: Verdict,
+        verdict: ProposalResult,
     ) {
         if !self.goes_on(now, id, verdict) {
             return;
@@ -134,7 +134,7 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         unsubscribe: DurableUnsubscribe,
-        verdict: Verdict,
+        verdict: ProposalResult,
     ) {
         if !self.goes_on(now, id, verdict) {
             return;
@@ -185,7 +185,7 @@ impl Proposals<'_> {
         id: ConnectionId,
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
-        rulings: &[Ruling],
+        rulings: &[HookResult],
         served: &Served,
     ) {
         let mut filters: Vec<Result<Box<str>, ReasonCode>> = Vec::new();
@@ -209,9 +209,9 @@ impl Proposals<'_> {
         let packet_id = unsubscribe.packet_id;
         let answer = DurableUnsubscribe { packet_id, filters: filters.clone() };
         let meant: Vec<&str> = filters.iter().flatten().map(|filter| &**filter).collect();
-        // Use the same `Reach` as SUBSCRIBE, so that it cannot overtake an earlier one.
-        let wait = Wait::Unsubscribe(id, Box::new(answer));
-        self.push_unsubscribe(slot, meant, wait, Reach::AppliedEverywhere);
+        // Use the same `CommitLevel` as SUBSCRIBE, so that it cannot overtake an earlier one.
+        let wait = Completion::Unsubscribe(id, Box::new(answer));
+        self.push_unsubscribe(slot, meant, wait, CommitLevel::AppliedEverywhere);
     }
 
     /// Proposes removing subscriptions. Delivery pauses while a session leaves a group, because its
@@ -220,8 +220,8 @@ impl Proposals<'_> {
         &mut self,
         slot: SessionSlot,
         filters: Vec<&str>,
-        wait: Wait,
-        reach: Reach,
+        wait: Completion,
+        reach: CommitLevel,
     ) {
         self.sessions.subscriptions_change(slot);
         let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
@@ -238,12 +238,16 @@ impl Proposals<'_> {
         view.leaving += 1;
         let sent_to = view.next_seq.saturating_sub(1);
         let operation = Operation::Leave { session, filters, sent_to, live };
-        self.durable.push_operation(&operation, Wait::Leave(slot, serial, Box::new(wait)), reach);
+        self.durable.push_operation(
+            &operation,
+            Completion::Leave(slot, serial, Box::new(wait)),
+            reach,
+        );
     }
 
     /// Proposes removing a subscription that is no longer authorised.
     pub(in crate::engine) fn propose_unsubscribe(&mut self, slot: SessionSlot, filter: &str) {
-        self.push_unsubscribe(slot, vec![filter], Wait::Nothing, Reach::Committed);
+        self.push_unsubscribe(slot, vec![filter], Completion::Nothing, CommitLevel::Committed);
     }
 }
 

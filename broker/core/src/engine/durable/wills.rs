@@ -7,17 +7,17 @@ use std::sync::Arc;
 use broker_policy::Authorizer;
 
 use super::attach::{not_attached, will_form};
-use super::lost::is_lost;
-use super::settle::Verdict;
-use super::{DurablePart, Reach, Wait};
+use super::outcomes::ProposalResult;
+use super::retry::is_lost;
+use super::{CommitLevel, Completion, DurablePart};
 use crate::cluster_state::Feature;
 use crate::codec::ReasonCode;
-use crate::connection::{Keeper, Stage, Will};
-use crate::engine::close::WillFate;
+use crate::connection::{Stage, Will, WillOwner};
+use crate::engine::close::WillAction;
 use crate::engine::publish::Publisher;
 use crate::engine::{Claim, Effect, Engine};
 use crate::session::{Session, SessionSlot};
-use crate::state::{KeepForm, Operation, SessionRef, WillKeeping, WillOperation};
+use crate::state::{KeepForm, Operation, SessionRef, WillOperation, WillStorage};
 use crate::types::{ClientId, ConnectionId, Millis};
 
 /// Above this many pending retries, only wills present in the local replica are retried.
@@ -48,7 +48,7 @@ struct Due {
 impl WillEnd {
     /// Takes the session's will, if the replicated state must publish it.
     pub(in crate::engine) fn due(session: &mut Session, holds_claim: bool) -> Option<Self> {
-        let will = session.will.take_if(|will| will.keeper != Keeper::Engine)?;
+        let will = session.will.take_if(|will| will.keeper != WillOwner::Engine)?;
         let (authorizer, username) =
             (session.authorizer.clone(), session.identity.username.clone());
         let due = Some(Due { will, authorizer, username });
@@ -78,15 +78,15 @@ impl Engine {
         };
         let (store, worker, keeping) =
             (&durable.store, durable.worker, durable.store.wills().keeping());
-        if keeping == WillKeeping::StandAlone || !store.has_feature(Feature::KeptWills) {
+        if keeping == WillStorage::StandAlone || !store.has_feature(Feature::KeptWills) {
             return false;
         }
         let (client_id, claim) = (session.client_id.as_str(), session.claim);
         let will = self.config.will_of(session.will.as_deref());
-        if keeping == WillKeeping::CutOff || store.is_disk_low() {
+        if keeping == WillStorage::CutOff || store.is_disk_low() {
             self.counters.limits.wills += u64::from(will.is_some());
             // A claim granted without the leader sorts before all others.
-            let is_earlier = |kept: &Claim| keeping == WillKeeping::CutOff || *kept < claim;
+            let is_earlier = |kept: &Claim| keeping == WillStorage::CutOff || *kept < claim;
             if let Some(claim) = store.wills().holding(client_id).map(|it| it.1).filter(is_earlier)
             {
                 self.durable.propose_will_end(WillEnd { claim, ..WillEnd::dropped(session) });
@@ -95,7 +95,7 @@ impl Engine {
         }
         let operation = match (&will, &mut session.will) {
             (Some(will), Some(own)) => {
-                own.keeper = Keeper::Asked;
+                own.keeper = WillOwner::Asked;
                 let (username, will) = (session.identity.username.as_deref(), will_form(will));
                 // Half keeps the sum of the default memory shares below the backpressure threshold.
                 let bytes_max = self.config.sessions.within(None).queued_bytes_total_max / 2;
@@ -113,14 +113,14 @@ impl Engine {
         };
         self.durable.push_operation(
             &Operation::Will(operation),
-            Wait::Will(id),
-            Reach::AppliedHere,
+            Completion::Will(id),
+            CommitLevel::AppliedHere,
         );
         true
     }
 
     /// Handles the outcome of [`Self::propose_will`].
-    pub(super) fn will_answered(&mut self, now: Millis, id: ConnectionId, verdict: Verdict) {
+    pub(super) fn will_answered(&mut self, now: Millis, id: ConnectionId, verdict: ProposalResult) {
         let Some(connection) = self.connections.get_mut(id) else { return };
         let (Stage::Settling(pending), Some(slot)) = (&mut connection.stage, connection.session)
         else {
@@ -128,13 +128,13 @@ impl Engine {
         };
         pending.awaits_will = false;
         let keeper = match verdict {
-            Verdict::Done => Keeper::State,
-            Verdict::Full => Keeper::Engine,
+            ProposalResult::Done => WillOwner::State,
+            ProposalResult::Full => WillOwner::Engine,
             _ => return self.refuse_connect(now, id, not_attached(verdict)),
         };
-        self.counters.limits.wills += u64::from(verdict == Verdict::Full);
+        self.counters.limits.wills += u64::from(verdict == ProposalResult::Full);
         let will = self.sessions.get_mut(slot).and_then(|session| session.will.as_mut());
-        if let Some(will) = will.filter(|will| will.keeper == Keeper::Asked) {
+        if let Some(will) = will.filter(|will| will.keeper == WillOwner::Asked) {
             will.keeper = keeper;
         }
         self.check_will(now, slot);
@@ -148,7 +148,7 @@ impl Engine {
         else {
             return;
         };
-        if session.will.as_ref().is_none_or(|will| will.keeper != Keeper::State) {
+        if session.will.as_ref().is_none_or(|will| will.keeper != WillOwner::State) {
             return;
         }
         let reason_code = match durable.store.wills().holding(session.client_id.as_str()) {
@@ -157,7 +157,7 @@ impl Engine {
             None => ReasonCode::ServerBusy,
         };
         if let Some(connection) = self.connections.of(session) {
-            self.close(now, connection.id, Some(reason_code.into()), WillFate::Dropped);
+            self.close(now, connection.id, Some(reason_code.into()), WillAction::Dropped);
         }
     }
 
@@ -169,7 +169,7 @@ impl Engine {
             return;
         }
         if let Some(due) =
-            end.due.take_if(|_| durable.store.wills().keeping() == WillKeeping::CutOff)
+            end.due.take_if(|_| durable.store.wills().keeping() == WillStorage::CutOff)
         {
             let (publisher, username) = (Publisher::gone(&end.client_id), due.username.as_deref());
             self.publish_will(
@@ -184,7 +184,7 @@ impl Engine {
     }
 
     /// Handles the outcome of publishing or cancelling a will.
-    pub(super) fn will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: Verdict) {
+    pub(super) fn will_ended(&mut self, now: Millis, mut end: WillEnd, verdict: ProposalResult) {
         if std::mem::take(&mut end.holds_claim) {
             self.effects
                 .push(Effect::Release { client_id: end.client_id.clone(), claim: end.claim });
@@ -201,14 +201,14 @@ impl Engine {
 impl DurablePart {
     /// Cancels the session's will.
     pub(in crate::engine) fn drop_will(&mut self, session: &mut Session) {
-        if session.will.take().is_some_and(|will| will.keeper != Keeper::Engine) {
+        if session.will.take().is_some_and(|will| will.keeper != WillOwner::Engine) {
             self.propose_will_end(WillEnd::dropped(session));
         }
     }
 
     /// Leaves a will that the state has not confirmed yet to [`WillOperation::Abandon`].
     pub(in crate::engine) fn abandon_will(&mut self, session: &mut Session) {
-        if session.will.take_if(|will| will.keeper == Keeper::Asked).is_some() {
+        if session.will.take_if(|will| will.keeper == WillOwner::Asked).is_some() {
             self.propose_will_end(WillEnd { is_abandoned: true, ..WillEnd::dropped(session) });
         }
     }
@@ -221,7 +221,11 @@ impl DurablePart {
             store.and_then(|store| store.sessions().stranded_will(client_id, claim))
         {
             let operation = WillOperation::CallOff(SessionRef { client_id, attachment });
-            self.push_operation(&Operation::Will(operation), Wait::Nothing, Reach::Later);
+            self.push_operation(
+                &Operation::Will(operation),
+                Completion::Nothing,
+                CommitLevel::Later,
+            );
         }
     }
 
@@ -233,7 +237,7 @@ impl DurablePart {
             true => WillOperation::Abandon { client_id, claim },
             false => WillOperation::End { client_id, claim, is_published },
         };
-        let wait = Wait::WillEnd(Box::new(end));
-        self.push_operation(&Operation::Will(operation), wait, Reach::Committed);
+        let wait = Completion::WillEnd(Box::new(end));
+        self.push_operation(&Operation::Will(operation), wait, CommitLevel::Committed);
     }
 }

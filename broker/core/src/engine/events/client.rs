@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::engine::connect::asked_expiry_seconds;
 use crate::engine::reason::Fault;
 use crate::feed::Stamp;
-use crate::hooks::{Subject, Ticket};
+use crate::hooks::{HookEvent, Ticket};
 use crate::session::{SessionSlot, Subscription};
 use crate::types::{ConnectionId, Millis, ProtocolVersion};
 
@@ -95,7 +95,7 @@ impl Engine {
         let stamp = self.stamp_of_open(now, Event::Disconnected, id);
         let Some(reason) = (is_hooked || stamp.is_some()).then(reason) else { return };
         if is_hooked {
-            self.ask_hooks(now, slot_of(id), |_| Ticket::Nobody, Subject::Disconnect(&reason));
+            self.ask_hooks(now, slot_of(id), |_| Ticket::Nobody, HookEvent::Disconnect(&reason));
         }
         let Some(stamp) = stamp else { return };
         let fields = json!({"reason": reason, "disconnected_at": now.0});

@@ -8,16 +8,16 @@ use super::{Event, payload_of, without_nulls};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::engine::Engine;
-use crate::engine::parts::Deliveries;
 use crate::engine::publish::CONTROL_PREFIX;
-use crate::engine::trace::Lost;
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::Deliveries;
 use crate::feed::Stamp;
-use crate::gate::Failure;
+use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::SessionSlot;
-use crate::state::{Loss, Selection, Undelivered};
-use crate::stored::StoredMessage;
+use crate::state::{DropCause, Selection, Undelivered};
 use crate::types::Millis;
+use crate::validation::Failure;
 
 /// A User Property on all messages derived from a dropped-delivery event. Dropping such a message
 /// emits no further event, or a full queue would trigger a rule endlessly.
@@ -61,9 +61,9 @@ impl Deliveries<'_> {
         now: Millis,
         slot: SessionSlot,
         publish: &Publish<'_>,
-        loss: Loss,
+        loss: DropCause,
     ) {
-        self.outputs().tap(|tap| tap.lost(slot, publish, Lost::Undelivered(loss)));
+        self.outputs().tap(|tap| tap.lost(slot, publish, TracedDrop::Undelivered(loss)));
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
             self.emit_loss(stamp, publish, loss);
         }
@@ -77,11 +77,11 @@ impl Deliveries<'_> {
         slot: SessionSlot,
         message: &Message,
     ) {
-        self.outputs().tap(|tap| tap.lost_kept(slot, message, Lost::EXPIRED));
+        self.outputs().tap(|tap| tap.lost_kept(slot, message, TracedDrop::EXPIRED));
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot)
             && let Some(publish) = message.publish()
         {
-            self.emit_loss(stamp, &publish, Loss::Expired);
+            self.emit_loss(stamp, &publish, DropCause::Expired);
         }
     }
 
@@ -95,7 +95,7 @@ impl Deliveries<'_> {
     ) {
         self.outputs().tap(|tap| tap.expired_stored(slot, message));
         if let Some(stamp) = self.event_stamp(now, Event::DeliveryDropped, slot) {
-            self.emit_stored_loss(stamp, message, Loss::Expired);
+            self.emit_stored_loss(stamp, message, DropCause::Expired);
         }
     }
 
@@ -155,7 +155,7 @@ impl Deliveries<'_> {
         }
     }
 
-    fn emit_stored_loss(&mut self, stamp: Stamp, message: &StoredMessage, loss: Loss) {
+    fn emit_stored_loss(&mut self, stamp: Stamp, message: &StoredMessage, loss: DropCause) {
         if self.has_room_for_events()
             && let Ok(message) = message.load()
             && let Some(publish) = message.publish()
@@ -164,15 +164,15 @@ impl Deliveries<'_> {
         }
     }
 
-    fn emit_loss(&mut self, stamp: Stamp, publish: &Publish<'_>, loss: Loss) {
+    fn emit_loss(&mut self, stamp: Stamp, publish: &Publish<'_>, loss: DropCause) {
         let mut properties = publish.properties.user_properties.iter();
         if !self.has_room_for_events() || properties.any(|(name, _)| name == LOOP_GUARD_PROPERTY) {
             return;
         }
         let reason = match loss {
-            Loss::QueueFull => "queue_full",
-            Loss::SlowConsumer => "qos0_msg",
-            Loss::Expired => "expired",
+            DropCause::QueueFull => "queue_full",
+            DropCause::SlowConsumer => "qos0_msg",
+            DropCause::Expired => "expired",
         };
         self.durable.emit(Event::DeliveryDropped, stamp, fields(publish, reason));
     }

@@ -12,14 +12,14 @@ pub(crate) use message::failure_event;
 
 use super::Engine;
 use super::durable::DurablePart;
-use super::parts::Deliveries;
+use super::views::Deliveries;
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::connection::Connection;
 use crate::feed::Stamp;
-use crate::gate::FAILURE_TOPIC;
 use crate::session::SessionSlot;
 use crate::state::UNDELIVERED_TOPIC;
 use crate::types::{Millis, QoS};
+use crate::validation::FAILURE_TOPIC;
 
 /// The kinds of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

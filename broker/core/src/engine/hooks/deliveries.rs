@@ -8,13 +8,13 @@ use broker_policy::Action;
 
 use crate::codec::packet::{Publish, PublishAck};
 use crate::codec::{PublishHeader, ReasonCode};
-use crate::connection::{ConnectionSlot, Held, slot_of};
-use crate::engine::gate::PASS_STEPS_MAX;
-use crate::engine::outgoing::{Exit, Outgoing, Sent};
-use crate::engine::parts::Outputs;
-use crate::engine::trace::Lost;
+use crate::connection::{ConnectionSlot, HeldDelivery, slot_of};
+use crate::engine::outgoing::{HookStage, Outgoing, Sent};
+use crate::engine::trace::TracedDrop;
+use crate::engine::validation::PASS_STEPS_MAX;
+use crate::engine::views::Outputs;
 use crate::engine::{DropReason, Engine};
-use crate::hooks::{Ruling, Subject, Ticket};
+use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::session::InFlight;
 use crate::state::LeaseEnd;
 use crate::topic::matches;
@@ -28,9 +28,9 @@ impl Outputs<'_> {
     #[inline(always)]
     pub(in crate::engine) fn may_hold(&self, outgoing: &Outgoing<'_>) -> bool {
         self.connections.hooked.as_ref().is_some_and(|hooked| match outgoing.exit {
-            Exit::Plain => hooked.held > 0,
-            Exit::Unknown => hooked.held > 0 || !hooked.interest.deliver.is_empty(),
-            Exit::Released => false,
+            HookStage::Plain => hooked.held > 0,
+            HookStage::Unknown => hooked.held > 0 || !hooked.interest.deliver.is_empty(),
+            HookStage::Released => false,
         })
     }
 
@@ -47,12 +47,18 @@ impl Outputs<'_> {
     ) -> Option<Sent> {
         let (filters, topic) =
             (&self.connections.hooked.as_ref()?.interest.deliver, outgoing.publish.topic);
-        let is_hooked = outgoing.exit != Exit::Plain && filters.iter().any(|it| matches(it, topic));
+        let is_hooked =
+            outgoing.exit != HookStage::Plain && filters.iter().any(|it| matches(it, topic));
         let connection =
             self.connections.at_mut(slot).filter(|it| is_hooked || it.held_bytes > 0)?;
         let Some(message) = outgoing.kept() else { return Some(Sent::TooLarge) };
-        let held =
-            Held { message, header, ids: ids.into(), share: outgoing.share.clone(), is_hooked };
+        let held = HeldDelivery {
+            message,
+            header,
+            ids: ids.into(),
+            share: outgoing.share.clone(),
+            is_hooked,
+        };
         let (id, is_first) = (connection.id, connection.held_bytes == 0);
         connection.held_bytes = connection.held_bytes.saturating_add(held.bytes());
         self.connections.hooked_client(slot).held.push_back(held);
@@ -82,14 +88,14 @@ impl Engine {
         }
     }
 
-    fn show_first(&mut self, now: Millis, slot: ConnectionSlot) -> Option<Ruling> {
+    fn show_first(&mut self, now: Millis, slot: ConnectionSlot) -> Option<HookResult> {
         let held = self.connections.hooked_mut(slot)?.held.front()?;
         let (message, PublishHeader { qos, retain, .. }) = (held.message.clone(), held.header);
         let bytes = held.bytes() as usize;
         let Some(publish) = message.publish_at(now).filter(|_| held.is_hooked) else {
-            return Some(Ruling::Pass);
+            return Some(HookResult::Pass);
         };
-        let subject = Subject::Deliver(&Publish { qos, retain, ..publish });
+        let subject = HookEvent::Deliver(&Publish { qos, retain, ..publish });
         let ruling = self.ask_hooks(now, slot, Ticket::Delivery, subject);
         if ruling.is_none() {
             self.connections.hooked.as_mut()?.set_shown(slot, bytes);
@@ -98,7 +104,7 @@ impl Engine {
     }
 
     /// Sends or withholds the connection's first held message.
-    pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, ruling: Ruling) {
+    pub(super) fn release(&mut self, now: Millis, slot: ConnectionSlot, ruling: HookResult) {
         let Some(held) = self.take_first(now, slot, &ruling) else { return };
         let Some(session) = self.connections.at(slot).and_then(|it| it.session) else { return };
         let Some(client) = self.sessions.get(session) else { return };
@@ -110,18 +116,18 @@ impl Engine {
         let loss = match ruling.refusal() {
             Some((code, why)) => Some((
                 code.is_error().then_some(DropReason::ExtensionRefused),
-                Lost::Withheld(why.redacted()),
+                TracedDrop::Withheld(why.redacted()),
             )),
             None if !client.authorizer.allows(Action::Receive, held.message.topic()) => {
-                Some((Some(DropReason::ReceiveDenied), Lost::Denied))
+                Some((Some(DropReason::ReceiveDenied), TracedDrop::Denied))
             }
             None if held.message.expires_at() <= now && !header.dup => {
-                Some((Some(DropReason::Expired), Lost::EXPIRED))
+                Some((Some(DropReason::Expired), TracedDrop::EXPIRED))
             }
             None => None,
         };
         let message = match &ruling {
-            Ruling::Message(made) => &made.0,
+            HookResult::Message(made) => &made.0,
             _ => &*held.message,
         };
         let Some(publish) = message.publish() else { return };
@@ -131,7 +137,7 @@ impl Engine {
             false
         } else {
             let mut outgoing = Outgoing::new(&publish, message.expires_at());
-            (outgoing.share, outgoing.exit) = (held.share, Exit::Released);
+            (outgoing.share, outgoing.exit) = (held.share, HookStage::Released);
             self.frames.clear();
             self.outputs().send_publish(now, slot, &mut outgoing, header, &held.ids) == Sent::Yes
         };
@@ -152,13 +158,19 @@ impl Engine {
 
     /// Pops the first held message and requeues the connection. A QoS 1 or 2 message stays if the
     /// extension was unavailable; the hooks rate limit those retries.
-    fn take_first(&mut self, now: Millis, slot: ConnectionSlot, ruling: &Ruling) -> Option<Held> {
-        let is_for_later = matches!(ruling, Ruling::Refused(remark) if remark.is_transient);
+    fn take_first(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        ruling: &HookResult,
+    ) -> Option<HeldDelivery> {
+        let is_for_later = matches!(ruling, HookResult::Refused(remark) if remark.is_transient);
         let held = &mut self.connections.hooked_mut(slot)?.held;
         let first = held.pop_front_if(|first| !is_for_later || first.header.qos == QoS::AtMostOnce);
         let has_more = !held.is_empty();
         let connection = self.connections.at_mut(slot)?;
-        let left = connection.held_bytes.saturating_sub(first.as_ref().map_or(0, Held::bytes));
+        let left =
+            connection.held_bytes.saturating_sub(first.as_ref().map_or(0, HeldDelivery::bytes));
         connection.held_bytes = if has_more { left.max(1) } else { 0 };
         let id = connection.id;
         let hooked = self.connections.hooked.as_mut()?;

@@ -7,7 +7,7 @@ use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{ConnectionSlot, Connections, PauseReason};
 use crate::engine::Engine;
 use crate::engine::receive::{Handled, Interrupt};
-use crate::hooks::{Ruling, Subject, Ticket};
+use crate::hooks::{HookEvent, HookResult, Ticket};
 use crate::types::{Millis, PacketId, QoS};
 
 impl Engine {
@@ -18,8 +18,8 @@ impl Engine {
         &mut self,
         now: Millis,
         slot: ConnectionSlot,
-        subjects: impl Iterator<Item = Subject<'a>>,
-    ) -> Handled<Vec<Ruling>> {
+        subjects: impl Iterator<Item = HookEvent<'a>>,
+    ) -> Handled<Vec<HookResult>> {
         let earlier = self.connections.hooked_mut(slot).map(|it| std::mem::take(&mut it.rulings));
         let mut rulings = earlier.unwrap_or_default();
         let written: Vec<_> =
@@ -37,7 +37,7 @@ impl Engine {
         }
         for (second, (first, (text, _))) in (written.len()..).zip(shared()) {
             // Leaves `Pass` behind, so that a retry of the packet changes nothing.
-            let real = std::mem::replace(&mut rulings[second], Ruling::Pass);
+            let real = std::mem::replace(&mut rulings[second], HookResult::Pass);
             merge(text, &mut rulings[first], real);
         }
         Ok(rulings)
@@ -45,28 +45,30 @@ impl Engine {
 }
 
 /// The text of a shared subscription, and the same request for its real filter.
-fn unshared(subject: Subject<'_>) -> Option<(&str, Subject<'_>)> {
+fn unshared(subject: HookEvent<'_>) -> Option<(&str, HookEvent<'_>)> {
     match subject {
-        Subject::Subscribe(text, qos) => Some((text, Subject::Subscribe(after_group(text)?, qos))),
-        Subject::Unsubscribe(text) => Some((text, Subject::Unsubscribe(after_group(text)?))),
+        HookEvent::Subscribe(text, qos) => {
+            Some((text, HookEvent::Subscribe(after_group(text)?, qos)))
+        }
+        HookEvent::Unsubscribe(text) => Some((text, HookEvent::Unsubscribe(after_group(text)?))),
         _ => None,
     }
 }
 
 /// Applies the hook result for the real filter, unless a hook has refused or replaced `text` itself.
-fn merge(text: &str, written: &mut Ruling, real: Ruling) {
+fn merge(text: &str, written: &mut HookResult, real: HookResult) {
     let qos_max = match &*written {
-        Ruling::Pass => QoS::ExactlyOnce,
-        Ruling::Filter(same, qos) if **same == *text => *qos,
+        HookResult::Pass => QoS::ExactlyOnce,
+        HookResult::Filter(same, qos) if **same == *text => *qos,
         _ => return,
     };
     match real {
-        Ruling::Filter(filter, qos) => {
+        HookResult::Filter(filter, qos) => {
             let group = &text[..text.len() - after_group(text).map_or(0, str::len)];
             let filter = after_group(&filter).unwrap_or(&filter);
-            *written = Ruling::Filter(format!("{group}{filter}").into(), qos.min(qos_max));
+            *written = HookResult::Filter(format!("{group}{filter}").into(), qos.min(qos_max));
         }
-        Ruling::Refused(_) => *written = real,
+        HookResult::Refused(_) => *written = real,
         _ => {}
     }
 }
@@ -77,9 +79,9 @@ impl Connections {
         &mut self,
         slot: ConnectionSlot,
         id: PacketId,
-        rulings: &[Ruling],
+        rulings: &[HookResult],
     ) {
-        if let Some((_, text)) = rulings.iter().find_map(Ruling::refusal) {
+        if let Some((_, text)) = rulings.iter().find_map(HookResult::refusal) {
             self.remark(slot, Some(id), text.reveal());
         }
     }
@@ -88,11 +90,11 @@ impl Connections {
 /// Applies a hook result to a filter.
 pub(in crate::engine) fn ruled_filter<'a>(
     filter: &'a str,
-    ruling: Option<&'a Ruling>,
+    ruling: Option<&'a HookResult>,
 ) -> Result<&'a str, ReasonCode> {
     match ruling {
-        Some(Ruling::Filter(other, _)) => Ok(other),
-        Some(Ruling::Refused(remark)) => Err(remark.code),
+        Some(HookResult::Filter(other, _)) => Ok(other),
+        Some(HookResult::Refused(remark)) => Err(remark.code),
         _ => Ok(filter),
     }
 }
@@ -100,11 +102,11 @@ pub(in crate::engine) fn ruled_filter<'a>(
 /// Applies the hook results to a SUBSCRIBE's filters. Hooks cannot raise the requested QoS.
 pub(in crate::engine) fn ruled_subscriptions<'a>(
     subscribe: &Subscribe<'a>,
-    rulings: &'a [Ruling],
+    rulings: &'a [HookResult],
 ) -> impl Iterator<Item = Result<SubscribeFilter<'a>, ReasonCode>> + use<'a> {
     subscribe.filters.iter().enumerate().map(|(position, mut one)| {
         one.filter = ruled_filter(one.filter, rulings.get(position))?;
-        if let Some(Ruling::Filter(_, qos)) = rulings.get(position) {
+        if let Some(HookResult::Filter(_, qos)) = rulings.get(position) {
             one.options.qos = one.options.qos.min(*qos);
             // [MQTT-3.8.3-4]
             one.options.no_local &= !crate::topic::is_shared(one.filter);

@@ -15,10 +15,10 @@ use super::{Effect, Engine};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{ConnectionSlot, PauseReason, slot_of};
-use crate::gate::Memory;
-use crate::hooks::{Hooks, Interest, Link, Question, Ruling, Subject, Ticket};
+use crate::hooks::{ConnectionInfo, EnabledHooks, HookCall, HookEvent, HookResult, Hooks, Ticket};
 use crate::router::Author;
 use crate::types::{ConnectionId, Millis};
+use crate::validation::Memory;
 
 impl Engine {
     /// Replaces the extension hooks. Pending results of the previous ones still apply.
@@ -26,7 +26,7 @@ impl Engine {
         if hooks.is_none() && self.gating.hooks.is_none() {
             return;
         }
-        let interest = hooks.as_ref().map_or_else(Interest::default, |hooks| hooks.interest());
+        let interest = hooks.as_ref().map_or_else(EnabledHooks::default, |hooks| hooks.interest());
         self.router.set_hooked_exits(interest.deliver.clone());
         self.router.forget_checks();
         self.connections.hooked.get_or_insert_default().interest = interest;
@@ -34,7 +34,7 @@ impl Engine {
     }
 
     /// Supplies a result that [`Hooks::ask`] deferred, and resumes any work still waiting for it.
-    pub fn ruled(&mut self, now: Millis, ticket: Ticket, ruling: Ruling) {
+    pub fn ruled(&mut self, now: Millis, ticket: Ticket, ruling: HookResult) {
         let is_open = |id| self.connections.get(id).is_some_and(|state| state.is_open());
         match ticket {
             Ticket::Connect(id) => self.connect_ruled(now, id, &ruling),
@@ -52,7 +52,10 @@ impl Engine {
     }
 
     /// The connection details for login hooks, and the extensions' per-connection state.
-    pub fn link_of(&mut self, id: ConnectionId) -> Option<(Link<'_>, Option<&mut Memory>)> {
+    pub fn link_of(
+        &mut self,
+        id: ConnectionId,
+    ) -> Option<(ConnectionInfo<'_>, Option<&mut Memory>)> {
         self.connections.get(id).filter(|connection| !connection.is_closing())?;
         let slot = Some(slot_of(id)).filter(|_| self.connections.wants(|it| it.memory));
         Some((self.connections.link(slot_of(id))?, self.gating.hooks_with(slot).1))
@@ -91,15 +94,15 @@ impl Engine {
         now: Millis,
         slot: ConnectionSlot,
         ticket: fn(ConnectionId) -> Ticket,
-        subject: Subject<'_>,
-    ) -> Option<Ruling> {
-        let Some(connection) = self.connections.at(slot) else { return Some(Ruling::Pass) };
+        subject: HookEvent<'_>,
+    ) -> Option<HookResult> {
+        let Some(connection) = self.connections.at(slot) else { return Some(HookResult::Pass) };
         let Some((client_id, identity)) = connection.client(&self.sessions) else {
-            return Some(Ruling::Pass);
+            return Some(HookResult::Pass);
         };
         // Inbound and outbound messages wait for budget instead.
-        let takes_turns = matches!(subject, Subject::Publish(_) | Subject::Deliver(_));
-        let question = Question {
+        let takes_turns = matches!(subject, HookEvent::Publish(_) | HookEvent::Deliver(_));
+        let question = HookCall {
             subject,
             client_id: client_id.as_str(),
             username: name_of(identity.and_then(|identity| identity.username.as_deref())),
@@ -110,11 +113,11 @@ impl Engine {
         };
         let remembered = Some(slot).filter(|_| self.connections.wants(|it| it.memory));
         let (Some(hooks), memory) = self.gating.hooks_with(remembered) else {
-            return Some(Ruling::Pass);
+            return Some(HookResult::Pass);
         };
         let (ruling, steps) = hooks.ask(&question, memory);
         match (subject, &mut self.connections.hooked) {
-            (Subject::Deliver(_), Some(hooked)) => hooked.steps += steps,
+            (HookEvent::Deliver(_), Some(hooked)) => hooked.steps += steps,
             _ => self.gating.steps += steps,
         }
         ruling
@@ -127,12 +130,12 @@ impl Engine {
         ticket: Ticket,
         Author { client_id, username }: Author<'_>,
         publish: &Publish<'_>,
-    ) -> Option<Ruling> {
-        let (subject, username) = (Subject::Publish(publish), name_of(username));
+    ) -> Option<HookResult> {
+        let (subject, username) = (HookEvent::Publish(publish), name_of(username));
         let is_pressed = self.gating.is_spent();
         let question =
-            Question { subject, client_id, username, connection: None, ticket, now, is_pressed };
-        let Some(hooks) = &mut self.gating.hooks else { return Some(Ruling::Pass) };
+            HookCall { subject, client_id, username, connection: None, ticket, now, is_pressed };
+        let Some(hooks) = &mut self.gating.hooks else { return Some(HookResult::Pass) };
         let (ruling, steps) = hooks.ask(&question, None);
         self.gating.steps += steps;
         ruling
@@ -158,8 +161,8 @@ impl Engine {
 
 impl crate::connection::Connections {
     #[inline]
-    fn link(&self, slot: ConnectionSlot) -> Option<Link<'_>> {
-        self.at(slot).map(|connection| Link {
+    fn link(&self, slot: ConnectionSlot) -> Option<ConnectionInfo<'_>> {
+        self.at(slot).map(|connection| ConnectionInfo {
             address: self.address(connection.id),
             listener: connection.listener,
             version: connection.version,

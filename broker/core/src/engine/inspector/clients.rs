@@ -9,7 +9,7 @@ use broker_admin_api::{
 use broker_policy::realm;
 
 use super::Inspector;
-use crate::connection::{AuthProof, Connection};
+use crate::connection::{AuthMethod, Connection};
 use crate::engine::Engine;
 use crate::session::Session;
 use crate::session::inspect::{filters, queued, unix_seconds};
@@ -161,11 +161,11 @@ fn describe(now: Millis, session: &Session, connection: &Connection) -> Connecti
         ProtocolVersion::V5 => "5.0",
     };
     let authentication = match session.identity.proof {
-        AuthProof::Password => "password",
-        AuthProof::Exchange => "scram",
-        AuthProof::Certificate => "certificate",
-        AuthProof::Source => "source",
-        AuthProof::None => "none",
+        AuthMethod::Password => "password",
+        AuthMethod::Exchange => "scram",
+        AuthMethod::Certificate => "certificate",
+        AuthMethod::Source => "source",
+        AuthMethod::None => "none",
     };
     ConnectionDetail {
         protocol: protocol.to_owned(),

@@ -17,7 +17,7 @@ use crate::types::{Millis, ProtocolVersion, QoS};
 
 /// Why a message goes to no subscriber.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum AdmissionError {
     /// The client is banned. The text gives the ban's subject and expiry.
     #[error("the client cannot connect: {0}")]
     Banned(String),
@@ -80,7 +80,7 @@ pub struct Admission {
     /// The delay of a `$delayed` message.
     pub delay_seconds: Option<u32>,
     /// Why the message is rejected. A decision left to the identity provider counts as allowed.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<AdmissionError>,
     /// Whether durable sessions would miss the message regardless of their own queue limits.
     pub is_state_full: bool,
 }
@@ -99,7 +99,7 @@ impl Inspector<'_> {
         let limit = self.0.config.rate_limit(&self.0.policy, author.username, listener);
         let by_quota = limit.map_or(u32::MAX, |limit| limit.packet_bytes_max());
         let ban = self.0.bans.find(now, author.client_id, name_of(author.username), None);
-        let ban = ban.map(|(kind, until)| Obstacle::Banned(reason::banned(kind, until)));
+        let ban = ban.map(|(kind, until)| AdmissionError::Banned(reason::banned(kind, until)));
         let admitted = ban.map_or(Ok(()), Err).and_then(|()| {
             self.check_packet(publish, by_quota)?;
             delay_seconds = self.resolve_topic(listener, publish, &mut topic)?;
@@ -137,7 +137,7 @@ impl Inspector<'_> {
         listener: u8,
         action: Action,
         text: &str,
-    ) -> Result<(String, Explanation), Obstacle> {
+    ) -> Result<(String, Explanation), AdmissionError> {
         match action {
             Action::Receive => Ok((text.to_owned(), client.explain(action, text))),
             Action::Publish => {
@@ -166,7 +166,7 @@ impl Inspector<'_> {
         listener: u8,
         action: Action,
         text: &str,
-    ) -> Result<(String, Explanation), Obstacle> {
+    ) -> Result<(String, Explanation), AdmissionError> {
         let address =
             inner_filter(text, self.0.has_streams()).and(StreamAddress::parse(text)).transpose()?;
         let named = address.map_or(text, |address| address.filter);
@@ -194,13 +194,17 @@ impl Inspector<'_> {
         &self,
         publish: &Publish<'_>,
         by_quota: u32,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), AdmissionError> {
         TopicName::parse(publish.topic, self.0.config.mqtt.topic_levels_max as usize)?;
         let mut frame = PublishFrame::new();
         frame.encode(publish, ProtocolVersion::V5)?;
         let (bytes, max) =
             (frame.packet_bytes(), self.0.config.mqtt.packet_bytes_max.min(by_quota));
-        if bytes > max as usize { Err(Obstacle::PacketTooLarge { bytes, max }) } else { Ok(()) }
+        if bytes > max as usize {
+            Err(AdmissionError::PacketTooLarge { bytes, max })
+        } else {
+            Ok(())
+        }
     }
 
     /// Applies the listener's rules, the rewrites and `$delayed`. Returns the delay in seconds.
@@ -209,22 +213,25 @@ impl Inspector<'_> {
         listener: u8,
         publish: &Publish<'_>,
         topic: &mut String,
-    ) -> Result<Option<u32>, Obstacle> {
+    ) -> Result<Option<u32>, AdmissionError> {
         let options = self.0.config.options(listener);
         let mounted = self.0.config.topic_on(options, publish, publish.topic);
         let mounted = mounted.map_err(|reason_code| match reason_code {
-            ReasonCode::QoSNotSupported => Obstacle::QoS,
-            ReasonCode::RetainNotSupported => Obstacle::Retain,
-            _ => Obstacle::MountPoint,
+            ReasonCode::QoSNotSupported => AdmissionError::QoS,
+            ReasonCode::RetainNotSupported => AdmissionError::Retain,
+            _ => AdmissionError::MountPoint,
         })?;
         *topic = self.0.config.rewritten_topic(&mounted).unwrap_or_else(|| mounted.into_owned());
-        options.takes_payload(publish.payload).then_some(()).ok_or(Obstacle::PayloadTooLarge)?;
+        options
+            .takes_payload(publish.payload)
+            .then_some(())
+            .ok_or(AdmissionError::PayloadTooLarge)?;
         if !self.0.config.is_delayed(topic) {
             return Ok(None);
         }
         let seconds_max = self.0.config.delayed.seconds_max;
         let (seconds, real) =
-            self.0.config.delay_of(topic).ok_or(Obstacle::Delay { seconds_max })?;
+            self.0.config.delay_of(topic).ok_or(AdmissionError::Delay { seconds_max })?;
         *topic = real.into_owned();
         Ok(Some(seconds))
     }
@@ -234,10 +241,10 @@ impl Inspector<'_> {
         client: &Authorizer,
         seconds: u32,
         publish: &Publish<'_>,
-    ) -> Result<(), Obstacle> {
+    ) -> Result<(), AdmissionError> {
         if !Engine::may_delay(client, seconds, publish) {
             let by_prefix = client.delay_denial(seconds, publish.topic);
-            return Err(by_prefix.map_or_else(|| denial(client, publish), Obstacle::Denied));
+            return Err(by_prefix.map_or_else(|| denial(client, publish), AdmissionError::Denied));
         }
         let bytes = Message::new(publish, Millis::NEVER)?.bytes() as u64;
         let store = self.0.durable.session_store().filter(|_| publish.qos != QoS::AtMostOnce);
@@ -247,7 +254,7 @@ impl Inspector<'_> {
             }
             None => self.0.has_delayed_room(bytes),
         };
-        has_room.then_some(()).ok_or(Obstacle::DelayedFull)
+        has_room.then_some(()).ok_or(AdmissionError::DelayedFull)
     }
 }
 
@@ -261,10 +268,10 @@ fn explain_publish(client: &Authorizer, topic: &str, delay_seconds: Option<u32>)
     }
 }
 
-fn denial(client: &Authorizer, publish: &Publish<'_>) -> Obstacle {
+fn denial(client: &Authorizer, publish: &Publish<'_>) -> AdmissionError {
     let right = client.explain_flags(publish.topic, publish.qos, publish.retain);
     match right.is_allowed && publish.topic.starts_with(CONTROL_PREFIX) {
-        true => Obstacle::Command,
-        false => Obstacle::Denied(right),
+        true => AdmissionError::Command,
+        false => AdmissionError::Denied(right),
     }
 }

@@ -10,17 +10,17 @@ use std::sync::Arc;
 
 use broker_admin_api::{MessagePlace, PersonRequest};
 
-pub use dry_run::{Admission, Obstacle};
+pub use dry_run::{Admission, AdmissionError};
 
 use super::Engine;
 use super::delayed::Held;
-use crate::connection::Keeper;
-use crate::person::{Found, STEP_WORK, has_topic, is_user};
+use crate::admin_scan::{DELAYED_STEP, DelayedKey, HeldMessage};
+use crate::connection::WillOwner;
+use crate::personal_data::{Found, STEP_WORK, has_topic, is_user};
 use crate::router::Message;
 use crate::scan::Scan;
 use crate::session::SessionSlot;
-use crate::survey::{DELAYED_STEP, DelayedKey, HeldMessage};
-use crate::timeline::Portion;
+use crate::timeline::TimelinePage;
 use crate::types::{ClientId, ConnectionId};
 
 /// A read-only view of an engine, from [`Engine::inspect`].
@@ -48,8 +48,10 @@ impl<'e> Inspector<'e> {
                 let all = session.in_flight.deliveries().chain(session.queue.iter());
                 found.extend(all.map(|one| (MessagePlace::Queued, Arc::clone(&one.message))));
                 let is_stored = session.durable.as_ref().is_some_and(|view| view.has_will);
-                let will =
-                    session.will.as_ref().filter(|will| !is_stored && will.keeper != Keeper::State);
+                let will = session
+                    .will
+                    .as_ref()
+                    .filter(|will| !is_stored && will.keeper != WillOwner::State);
                 found.extend(will.map(|will| (MessagePlace::Will, Arc::new(will.message.clone()))));
             } else {
                 let messages = session.queue.iter().map(|one| &one.message);
@@ -63,7 +65,7 @@ impl<'e> Inspector<'e> {
 
     /// Returns the batch of timeline events at cursor `from`. The first cursor is 0.
     #[must_use]
-    pub fn timeline(&self, from: u64) -> Portion {
+    pub fn timeline(&self, from: u64) -> TimelinePage {
         self.0.timeline.portion(from)
     }
 

@@ -3,17 +3,17 @@
 use broker_policy::Action;
 
 use super::Inspector;
+use crate::admin_scan::{STEP_WORK, SessionInfo, SubscriptionVisitor, show};
 use crate::codec::packet::{Publish, SubscriptionOptions};
 use crate::connection::Connection;
 use crate::engine::Engine;
 use crate::engine::deliver::queue_limits;
 use crate::engine::frames::{Encoding, Frames, mount_bytes};
 use crate::engine::sys::is_of_broker;
+use crate::message_route::{DeliveryOutcome, Probe, RouteReceiver};
 use crate::scan::Scan;
 use crate::session::{Session, SessionSlot};
-use crate::survey::{Holder, STEP_WORK, SubscriptionVisitor, show};
 use crate::types::{Millis, QoS};
-use crate::way::{Fate, Probe, Reception};
 
 impl Inspector<'_> {
     /// Lists the subscriptions of in-memory sessions. The session store lists the durable ones.
@@ -40,7 +40,7 @@ impl Inspector<'_> {
         now: Millis,
         probe: &Probe,
         from: usize,
-        visit: &mut impl FnMut(Reception<'_>),
+        visit: &mut impl FnMut(RouteReceiver<'_>),
     ) -> Option<usize> {
         let (publish, engine) = (probe.message.publish()?, self.0);
         let mut dry_run = DryRun { now, probe, publish, engine, frames: Frames::default() };
@@ -75,20 +75,22 @@ struct DryRun<'a> {
 }
 
 impl DryRun<'_> {
-    fn decide(&mut self, session: &Session, subscribed: QoS) -> (QoS, Fate) {
+    fn decide(&mut self, session: &Session, subscribed: QoS) -> (QoS, DeliveryOutcome) {
         let (engine, Publish { topic, qos, .. }) = (self.engine, self.publish);
         let qos = match session.durable {
             None => engine.config.sent_qos(qos, subscribed),
             Some(_) if is_of_broker(topic) => QoS::AtMostOnce,
             Some(_) => qos.min(subscribed),
         };
-        if let Some(denial) = Fate::unless_allowed(&session.authorizer, Action::Receive, topic) {
+        if let Some(denial) =
+            DeliveryOutcome::unless_allowed(&session.authorizer, Action::Receive, topic)
+        {
             return (qos, denial);
         }
         let connection = engine.connections.of(session);
         let fate = match connection.filter(|connection| connection.is_open()) {
-            None if qos == QoS::AtMostOnce => Fate::AwayAtQoS0,
-            None => self.refusal(session).unwrap_or(Fate::Away),
+            None if qos == QoS::AtMostOnce => DeliveryOutcome::AwayAtQoS0,
+            None => self.refusal(session).unwrap_or(DeliveryOutcome::Away),
             Some(connection) => self
                 .obstacle(session, connection, qos)
                 .unwrap_or_else(|| self.connected(session, connection, qos)),
@@ -97,58 +99,64 @@ impl DryRun<'_> {
     }
 
     /// Why this connection cannot receive the message, regardless of queue capacity.
-    fn obstacle(&mut self, session: &Session, connection: &Connection, qos: QoS) -> Option<Fate> {
+    fn obstacle(
+        &mut self,
+        session: &Session,
+        connection: &Connection,
+        qos: QoS,
+    ) -> Option<DeliveryOutcome> {
         let (client, topic) = (&session.authorizer, self.publish.topic);
         let config = &self.engine.config;
         let Some(mount_bytes) = mount_bytes(config, connection.listener, topic) else {
-            return Some(Fate::OutsideMountPoint);
+            return Some(DeliveryOutcome::OutsideMountPoint);
         };
         let encoding = Encoding { version: connection.version, mount_bytes, qos };
         let frame = self.frames.frame(self.now, &self.publish, Millis::NEVER, encoding);
         if frame.is_none_or(|frame| frame.packet_bytes() > connection.packet_bytes_max as usize) {
-            return Some(Fate::TooLarge);
+            return Some(DeliveryOutcome::TooLarge);
         }
         let asked =
             connection.asked.as_ref().filter(|_| client.is_asked(Action::Receive, topic))?;
         match asked.answer(self.now, client, Action::Receive, topic) {
-            Some(is_allowed) => (!is_allowed).then_some(Fate::SourceDenies),
-            None => Some(Fate::SourceIsAsked),
+            Some(is_allowed) => (!is_allowed).then_some(DeliveryOutcome::SourceDenies),
+            None => Some(DeliveryOutcome::SourceIsAsked),
         }
     }
 
-    fn connected(&self, session: &Session, connection: &Connection, qos: QoS) -> Fate {
+    fn connected(&self, session: &Session, connection: &Connection, qos: QoS) -> DeliveryOutcome {
         let (config, window) = (&self.engine.config, connection.send_window);
         let is_behind = connection.owed_bytes() > config.mqtt.output_bytes_max as usize;
         if qos == QoS::AtMostOnce {
-            return if is_behind { Fate::SlowConsumer } else { Fate::Sent };
+            return if is_behind { DeliveryOutcome::SlowConsumer } else { DeliveryOutcome::Sent };
         }
         let has_room = !is_behind && session.queue.is_empty() && session.in_flight.has_room(window);
         if session.durable.is_some() {
             return self.refusal(session).unwrap_or(if has_room {
-                Fate::Sent
+                DeliveryOutcome::Sent
             } else {
-                Fate::Behind
+                DeliveryOutcome::Behind
             });
         }
         let is_kept = session.is_persistent() || config.may_fill_by_bytes(window);
         let may_keep = config.may_keep(&self.engine.counters, session, self.probe.message.bytes());
         match has_room && (!is_kept || may_keep) {
-            true => Fate::Sent,
-            false => self.refusal(session).unwrap_or(Fate::Behind),
+            true => DeliveryOutcome::Sent,
+            false => self.refusal(session).unwrap_or(DeliveryOutcome::Behind),
         }
     }
 
     /// Why the session's queue would reject the message.
-    fn refusal(&self, session: &Session) -> Option<Fate> {
+    fn refusal(&self, session: &Session) -> Option<DeliveryOutcome> {
         let (engine, bytes) = (self.engine, self.probe.message.bytes());
         if session.durable.is_some() {
             let store = engine.durable.session_store()?;
             return store.refusal(self.now, session.client_id.as_str(), self.probe);
         }
         if !session.queue.takes(bytes, queue_limits(&engine.config)) {
-            return Some(Fate::QueueFull);
+            return Some(DeliveryOutcome::QueueFull);
         }
-        (!engine.config.may_queue_in_total(&engine.counters, bytes)).then_some(Fate::MemoryFull)
+        (!engine.config.may_queue_in_total(&engine.counters, bytes))
+            .then_some(DeliveryOutcome::MemoryFull)
     }
 }
 
@@ -158,8 +166,8 @@ impl Session {
         self.given_away().is_none() && (self.durable.is_none() || self.connection.is_some())
     }
 
-    fn as_holder(&self) -> Holder<'_> {
-        Holder {
+    fn as_holder(&self) -> SessionInfo<'_> {
+        SessionInfo {
             client_id: self.client_id.as_str(),
             username: self.identity.username.as_deref(),
             is_connected: self.connection.is_some(),

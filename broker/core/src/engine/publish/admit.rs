@@ -12,16 +12,16 @@ use super::CONTROL_PREFIX;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
 use crate::connection::{ConnectionSlot, PauseReason, TopicAliases};
-use crate::engine::parts::Deliveries;
 use crate::engine::receive::{Handled, Interrupt};
-use crate::gate::Decision;
+use crate::engine::views::Deliveries;
 use crate::router::{Route, RouteChecks};
 use crate::session::{SessionSlot, Sessions};
 use crate::types::{Millis, PacketId, QoS};
+use crate::validation::Decision;
 
 /// The admission result for a PUBLISH.
 #[derive(Debug)]
-pub(in crate::engine) enum Verdict {
+pub(in crate::engine) enum AdmitResult {
     /// Deliver along this route, then return the route to the cache.
     Accept(Box<Route>),
     /// Validation transformed or rejected the message, or produced additional ones.
@@ -57,19 +57,19 @@ impl Engine {
         slot: ConnectionSlot,
         session: SessionSlot,
         publish: &Publish<'_>,
-    ) -> Handled<Verdict> {
+    ) -> Handled<AdmitResult> {
         self.counters.publishes_received[usize::from(publish.qos.as_u8())] += 1;
         self.counters.payload_bytes_received += publish.payload.len() as u64;
         if let Some(packet_id) = publish.packet_id {
             if publish.qos == QoS::ExactlyOnce && self.sessions.is_known_qos2(session, packet_id) {
-                return Ok(Verdict::Repeated(packet_id));
+                return Ok(AdmitResult::Repeated(packet_id));
             }
             self.deliveries().check_receive_maximum(slot, session)?;
         }
         if self.listeners().is_payload_too_large(slot, publish) {
             self.counters.dropped.count(DropReason::TooLarge);
             // Mosquitto uses a code that the specification does not define for PUBACK.
-            return Ok(Verdict::Answer(match self.config.mqtt.profile {
+            return Ok(AdmitResult::Answer(match self.config.mqtt.profile {
                 Profile::Dunlin => ReasonCode::QuotaExceeded,
                 Profile::Mosquitto => ReasonCode::PacketTooLarge,
             }));
@@ -81,7 +81,7 @@ impl Engine {
         let may = self.may_use_route(now, slot, session, &route, publish);
         if may == Some(true) {
             return match route.checks {
-                RouteChecks::None => Ok(Verdict::Accept(route)),
+                RouteChecks::None => Ok(AdmitResult::Accept(route)),
                 _ => self.admit_at_gate(now, slot, session, publish, route),
             };
         }
@@ -91,14 +91,14 @@ impl Engine {
             return Err(Interrupt::Blocked(PauseReason::Authorisation));
         }
         if self.take_command(slot, session, publish) {
-            return Ok(Verdict::Answer(ReasonCode::Success));
+            return Ok(AdmitResult::Answer(ReasonCode::Success));
         }
         self.counters.dropped.count(DropReason::PublishDenied);
         if let Some(session) = self.sessions.get_mut(session) {
             session.drops.publish_denied += 1;
         }
         self.deliveries().tell_denied(session, Action::Publish, publish.topic);
-        Ok(Verdict::Answer(ReasonCode::NotAuthorized))
+        Ok(AdmitResult::Answer(ReasonCode::NotAuthorized))
     }
 
     /// Removes a blocked PUBLISH from the counters, because its retry counts it again.

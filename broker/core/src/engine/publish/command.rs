@@ -3,7 +3,7 @@
 use broker_admin_api::TraceVerdict;
 use broker_policy::Action;
 
-use super::super::close::WillFate;
+use super::super::close::WillAction;
 use super::super::outgoing::Outgoing;
 use super::super::{ControlMessage, Effect, Engine};
 use super::{CONTROL_PREFIX, Publisher, Scope};
@@ -86,7 +86,7 @@ impl Engine {
             Some((spared, is_kicked)) if *spared == connection => *is_kicked = true,
             _ => {
                 let fault = Some(ReasonCode::AdministrativeAction.into());
-                self.close(now, connection, fault, WillFate::Dropped);
+                self.close(now, connection, fault, WillAction::Dropped);
             }
         }
     }

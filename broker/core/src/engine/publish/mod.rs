@@ -3,11 +3,11 @@
 
 mod acknowledge;
 mod admit;
-mod caller;
 mod command;
+mod http;
 mod route;
 
-pub(super) use admit::{Verdict, expiry};
+pub(super) use admit::{AdmitResult, expiry};
 pub(super) use route::{Publisher, Scope};
 
 use broker_admin_api::TraceVerdict;
@@ -73,20 +73,20 @@ impl Engine {
             publish.qos == QoS::ExactlyOnce && self.config.mqtt.profile == Profile::Mosquitto;
         let before = is_pubrec_first.then(|| self.connections.output_bytes(slot));
         let outcome = match self.admit_publish(now, slot, session, publish)? {
-            Verdict::Accept(route) => self.route_publish(now, session, publish, route, true),
-            Verdict::Decided(decision) => {
+            AdmitResult::Accept(route) => self.route_publish(now, session, publish, route, true),
+            AdmitResult::Decided(decision) => {
                 let outcome = self.follow_decision(now, id, session, publish, decision);
                 let Some(outcome) = outcome else { return Ok(()) };
                 outcome
             }
-            Verdict::Delay => {
+            AdmitResult::Delay => {
                 let (reason_code, proposal) = self.delay(now, session, publish);
                 Outcome { reason_code, proposal, is_awaited: true }
             }
-            Verdict::Answer(reason_code) => {
+            AdmitResult::Answer(reason_code) => {
                 Outcome { reason_code, proposal: None, is_awaited: true }
             }
-            Verdict::Repeated(packet_id) => {
+            AdmitResult::Repeated(packet_id) => {
                 let why = "a duplicate, so it is not published again";
                 self.outputs().tap(move |tap| tap.taken(session, publish, TraceVerdict::None, why));
                 self.outputs().repeat_pubrec(slot, packet_id);

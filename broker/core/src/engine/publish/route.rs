@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use super::super::durable::{ForState, Proposed, Published};
-use super::super::outgoing::{Exit, Outgoing, seconds_left};
+use super::super::durable::{DurableRecipients, Proposed, Published};
+use super::super::outgoing::{HookStage, Outgoing, seconds_left};
 use super::super::{DropReason, Engine};
 use super::{Outcome, expiry};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Publish;
-use crate::engine::parts::Deliveries;
-use crate::engine::trace::{Lost, Source};
+use crate::engine::trace::{Source, TracedDrop};
+use crate::engine::views::Deliveries;
 use crate::forward::visit_batch;
 use crate::router::{OwnMessages, Route, Subscriber, Target, hash_topic, merge};
 use crate::session::{SessionSlot, Sessions};
-use crate::state::{LiveAudience, LiveMessage, Loss};
+use crate::state::{DropCause, LiveAudience, LiveMessage};
 use crate::topic::matches;
 use crate::types::{ClientId, Millis, QoS};
 
@@ -105,7 +105,8 @@ impl Engine {
         // A stale replica may be missing a feed as well as a session.
         let is_fed = is_fed || (!is_known && is_awaited && self.durable.may_be_fed(publish.topic));
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
-        outgoing.for_state = unknown.unwrap_or_else(|| ForState::of_shards(route.durable.shards));
+        outgoing.for_state =
+            unknown.unwrap_or_else(|| DurableRecipients::of_shards(route.durable.shards));
         let is_wanted =
             self.follow_route(now, &mut outgoing, publisher, Scope::All, &route) || is_fed;
         let packet_id = publish.packet_id.filter(|_| publish.qos == QoS::ExactlyOnce);
@@ -141,8 +142,8 @@ impl Engine {
         self.durable.refresh_durable(&mut route, publish.qos);
         let mut outgoing = Outgoing::new(publish, expiry(now, publish));
         outgoing.for_state = match scope {
-            Scope::All => ForState::of_shards(route.durable.shards),
-            Scope::Live(_) => ForState::NONE,
+            Scope::All => DurableRecipients::of_shards(route.durable.shards),
+            Scope::Live(_) => DurableRecipients::NONE,
         };
         self.follow_route(now, &mut outgoing, publisher, scope, &route);
         let published = Published {
@@ -174,7 +175,7 @@ impl Engine {
             }
             LiveAudience::Group(_) if expires_at <= now => {
                 self.counters.dropped.count(DropReason::Expired);
-                self.outputs().tap(|tap| tap.lost(None, &publish, Lost::EXPIRED));
+                self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::EXPIRED));
             }
             LiveAudience::Group(key) => {
                 let mut route = self.router.take_route(publish.topic, &self.sessions);
@@ -184,7 +185,7 @@ impl Engine {
                     self.counters.shared_redispatched += 1;
                 } else {
                     self.counters.dropped.count(DropReason::NoSharedMember);
-                    self.outputs().tap(|tap| tap.lost(None, &publish, Lost::NoMember(key)));
+                    self.outputs().tap(|tap| tap.lost(None, &publish, TracedDrop::NoMember(key)));
                 }
                 self.durable.propose_left(&message, &outgoing.for_state);
                 self.router.put_route(route);
@@ -235,18 +236,18 @@ impl Deliveries<'_> {
             self.counters.dropped.receive_denied += route.denied.len() as u64;
             let publish = outgoing.publish;
             self.outputs().tap(move |tap| {
-                route.denied.iter().for_each(|slot| tap.lost(*slot, publish, Lost::Denied));
+                route.denied.iter().for_each(|slot| tap.lost(*slot, publish, TracedDrop::Denied));
             });
         }
         if outgoing.expires_at <= now && !route.targets.is_empty() {
             self.counters.dropped.expired += route.targets.len() as u64;
             for target in &route.targets {
-                self.emit_undelivered(now, target.session, outgoing.publish, Loss::Expired);
+                self.emit_undelivered(now, target.session, outgoing.publish, DropCause::Expired);
             }
             return;
         }
         self.frames.clear();
-        outgoing.exit = if route.has_hooked_exit { Exit::Unknown } else { Exit::Plain };
+        outgoing.exit = if route.has_hooked_exit { HookStage::Unknown } else { HookStage::Plain };
         let is_retained = outgoing.publish.retain;
         for target in &route.targets {
             if is_retained {

@@ -15,8 +15,8 @@ use super::outgoing::Outgoing;
 use super::publish::{Publisher, Scope};
 use super::random::scale;
 use super::{Destination, DropReason, Engine, SharedSubscriptionStrategy as Strategy};
-use crate::engine::parts::{Deliveries, Registry, Sharing};
-use crate::engine::trace::Lost;
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::{Deliveries, Registry, Sharing};
 use crate::forward::{HOPS_MAX, Shared};
 use crate::router::{GroupIndex, MemberPlace, Presence, Route, SharedRoute, Target, hash_topic};
 use crate::state::{DurableGroup, Pick};
@@ -42,7 +42,7 @@ enum Position {
 
 /// The inputs for selecting a member of one group.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Draw<'a> {
+pub(super) struct Candidates<'a> {
     group: &'a SharedRoute,
     /// The group's durable members, if any, when the message would be stored durably.
     durable: Option<&'a DurableGroup>,
@@ -51,7 +51,7 @@ pub(super) struct Draw<'a> {
     hash: u64,
 }
 
-impl<'a> Draw<'a> {
+impl<'a> Candidates<'a> {
     fn new(group: &'a SharedRoute, route: &'a Route, qos: QoS, hash: u64) -> Self {
         let kept = qos != QoS::AtMostOnce;
         let durable = route.durable.groups.iter().find(|known| kept && known.key == group.key);
@@ -81,17 +81,17 @@ impl Engine {
         shared: Shared<'_>,
         route: &Route,
     ) {
-        let (publish, no_member) = (outgoing.publish, Lost::NoMember(shared.filter));
+        let (publish, no_member) = (outgoing.publish, TracedDrop::NoMember(shared.filter));
         if outgoing.expires_at <= now {
             self.counters.dropped.count(DropReason::Expired);
-            return self.outputs().tap(|tap| tap.lost(None, publish, Lost::EXPIRED));
+            return self.outputs().tap(|tap| tap.lost(None, publish, TracedDrop::EXPIRED));
         }
         self.frames.clear();
         let Some(group) = route.groups.iter().find(|group| *group.key == *shared.filter) else {
             self.counters.dropped.count(DropReason::NoSharedMember);
             return self.outputs().tap(|tap| tap.lost(None, publish, no_member));
         };
-        let draw = Draw::new(group, route, outgoing.publish.qos, route.hash);
+        let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         let choice = self.choose_here(draw, shared.position, shared.hops);
         if choice.is_none() {
             self.outputs().tap(|tap| tap.lost(None, publish, no_member));
@@ -108,7 +108,12 @@ impl Engine {
     ///
     /// A message that was already re-forwarded prefers a local offline member that can queue it,
     /// because remote membership may be stale. Forwarding stops at `HOPS_MAX`.
-    fn choose_here<'a>(&mut self, draw: Draw<'a>, position: u32, hops: u8) -> Option<Choice<'a>> {
+    fn choose_here<'a>(
+        &mut self,
+        draw: Candidates<'a>,
+        position: u32,
+        hops: u8,
+    ) -> Option<Choice<'a>> {
         let present = draw.present();
         let [connected, offline] = [present, Presence::Offline].map(|presence| {
             let offset = self.sharing().stuck_to(draw.group, presence).unwrap_or(position);
@@ -132,7 +137,7 @@ impl Engine {
         Some(choice)
     }
 
-    fn choose_elsewhere<'a>(draw: Draw<'a>, presence: Presence) -> Option<Choice<'a>> {
+    fn choose_elsewhere<'a>(draw: Candidates<'a>, presence: Presence) -> Option<Choice<'a>> {
         let position = scale(draw.hash, draw.group.elsewhere(presence));
         match draw.group.locate_elsewhere(position, presence)? {
             MemberPlace::There(destination, position) => Some(Choice::There(destination, position)),
@@ -165,7 +170,7 @@ impl Sharing<'_> {
                 is_wanted = true;
                 continue;
             }
-            let choice = self.choose(Draw::new(group, route, qos, hash));
+            let choice = self.choose(Candidates::new(group, route, qos, hash));
             is_wanted |= choice.is_some();
             if matches!(choice, Some(Choice::Here(_) | Choice::There(..))) {
                 outgoing.for_state.has_member(&group.key);
@@ -174,7 +179,7 @@ impl Sharing<'_> {
                 Some(choice) => self.hand_to(now, outgoing, group, choice, 0),
                 None => {
                     self.counters.dropped.receive_denied += u64::from(group.denied > 0);
-                    let (publish, lost) = (outgoing.publish, Lost::NoMember(&group.key));
+                    let (publish, lost) = (outgoing.publish, TracedDrop::NoMember(&group.key));
                     self.deliveries().outputs().tap(|tap| tap.lost(None, publish, lost));
                 }
             }
@@ -210,9 +215,9 @@ impl Sharing<'_> {
             }
             return known.is_some();
         };
-        let draw = Draw::new(group, route, qos, route.hash);
+        let draw = Candidates::new(group, route, qos, route.hash);
         // The replicated state has already tried its connected members.
-        let among = Draw { durable: None, ..draw };
+        let among = Candidates { durable: None, ..draw };
         match (self.choose(among), draw.durable) {
             (Some(choice), _) => self.hand_to(now, outgoing, group, choice, 0),
             (None, Some(known)) => outgoing.for_state.choose_member(&known.key, Pick::Next, false),
@@ -231,7 +236,7 @@ impl Sharing<'_> {
         route: &Route,
     ) -> bool {
         self.frames.clear();
-        let draw = Draw::new(group, route, outgoing.publish.qos, route.hash);
+        let draw = Candidates::new(group, route, outgoing.publish.qos, route.hash);
         let Some(choice) = self.choose(draw) else { return false };
         self.hand_to(now, outgoing, group, choice, 0);
         true
@@ -265,7 +270,7 @@ impl Sharing<'_> {
     }
 
     /// Selects among all local and remote members.
-    fn choose<'a>(&mut self, draw: Draw<'a>) -> Option<Choice<'a>> {
+    fn choose<'a>(&mut self, draw: Candidates<'a>) -> Option<Choice<'a>> {
         let present = draw.present();
         let presence = match draw.kept() + draw.group.total(present) {
             0 if draw.durable.is_some() => return Some(Choice::State(self.pick_away(draw.hash))),
@@ -305,7 +310,7 @@ impl Sharing<'_> {
     }
 
     /// Applies the strategy to the durable members followed by those with this `presence`.
-    fn position(&mut self, draw: Draw<'_>, presence: Presence) -> Option<Position> {
+    fn position(&mut self, draw: Candidates<'_>, presence: Presence) -> Option<Position> {
         let (kept, others) = (draw.kept(), draw.group.total(presence));
         let total = kept + others;
         if total == 0 {

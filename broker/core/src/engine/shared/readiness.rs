@@ -2,9 +2,9 @@
 
 use super::super::deliver::queue_limits;
 use super::super::{Engine, SharedSubscriptionStrategy as Strategy};
-use super::Draw;
+use super::Candidates;
 use crate::engine::EngineConfig;
-use crate::engine::parts::Deliveries;
+use crate::engine::views::Deliveries;
 use crate::router::{Presence, Target};
 use crate::types::QoS;
 
@@ -40,7 +40,7 @@ impl Deliveries<'_> {
     /// The first local member from `offset` with the required readiness, or else the readiest.
     pub(super) fn ready<'a>(
         &self,
-        draw: Draw<'a>,
+        draw: Candidates<'a>,
         offset: u32,
         presence: Presence,
     ) -> Option<(Readiness, &'a Target)> {

@@ -2,15 +2,19 @@
 
 use super::super::random::scale;
 use super::super::{Engine, SharedSubscriptionStrategy as Strategy};
-use super::Draw;
-use crate::engine::parts::Sharing;
+use super::Candidates;
+use crate::engine::views::Sharing;
 use crate::router::{GroupIndex, MemberPlace, Presence, SharedRoute, Target, hash_topic};
 
 impl Engine {}
 
 impl Sharing<'_> {
     /// Returns the group's sticky member, selecting a new one if it is gone.
-    pub(super) fn stick(&mut self, draw: Draw<'_>, presence: Presence) -> Option<MemberPlace> {
+    pub(super) fn stick(
+        &mut self,
+        draw: Candidates<'_>,
+        presence: Presence,
+    ) -> Option<MemberPlace> {
         let group = draw.group;
         let known = self.router.turn(group.group).and_then(|turn| turn.place);
         match known {

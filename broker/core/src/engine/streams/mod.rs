@@ -9,14 +9,14 @@
 //! | `replay`, `group_member` | run an individual reader, or a consumer group member |
 //! | `send`, `proposals` | deliver a message to the client, or to its durable queue |
 
-mod log;
-mod member;
+mod group_member;
+mod proposals;
 mod replay;
+mod scheduler;
 mod send;
 mod session;
 mod start;
 mod subscribe;
-mod table;
 mod tail;
 
 use std::sync::Arc;
@@ -24,11 +24,11 @@ use std::task::{Context, Poll};
 
 use broker_policy::Action;
 
-pub(super) use log::ReadingWait;
+pub(super) use proposals::ReadingWait;
+pub(super) use scheduler::Readers;
+use scheduler::{Key, Reader};
 pub(super) use start::inner_filter;
 pub(super) use subscribe::Served;
-pub(super) use table::Readers;
-use table::{Key, Reader};
 
 use super::Engine;
 use crate::connection::ConnectionSlot;
@@ -52,7 +52,7 @@ const RETRY_MILLIS: u64 = 200;
 
 /// The condition that a reader waits for after running. Spurious wake-ups are harmless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Next {
+enum WaitFor {
     /// Its next time slice.
     Turn,
     /// Client capacity, or a decision from the client's identity provider.
@@ -140,7 +140,7 @@ impl Engine {
         let mut reader = self.readers.begin_turn(key)?;
         let is_open = |slot: &_| self.connections.at(*slot).is_some_and(|it| it.is_open());
         let Some(connection) = session.connection.filter(is_open) else {
-            self.readers.end_turn(key, reader, Next::Room);
+            self.readers.end_turn(key, reader, WaitFor::Room);
             return None;
         };
         let is_queued = session.durable.is_some() && reader.state.options.qos != QoS::AtMostOnce;
@@ -150,15 +150,15 @@ impl Engine {
         let Selection { stream, group, filter, .. } = &reader.state.selection;
         let denial = session.authorizer.stream_denial(stream, group.as_deref(), group.is_some());
         let next = match group {
-            _ if denial.is_some() => Next::Denied(Action::Subscribe),
+            _ if denial.is_some() => WaitFor::Denied(Action::Subscribe),
             _ if !session.authorizer.allows_subscription(filter, reader.state.options.qos) => {
-                Next::Denied(Action::Subscribe)
+                WaitFor::Denied(Action::Subscribe)
             }
             None => self.replay(&mut turn, &mut reader),
             Some(_) if session.authorizer.allows(Action::Replay, filter) => {
                 self.serve_member(&mut turn, &mut reader)
             }
-            Some(_) => Next::Denied(Action::Replay),
+            Some(_) => WaitFor::Denied(Action::Replay),
         };
         self.readers.end_turn(key, reader, next);
         self.stop_reader(now, key, next);

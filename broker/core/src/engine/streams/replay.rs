@@ -2,8 +2,8 @@
 
 use broker_policy::Action;
 
-use super::send::Sending;
-use super::{Next, Reader, TURN_WORK, Turn, read, work_of};
+use super::send::SendResult;
+use super::{Reader, TURN_WORK, Turn, WaitFor, read, work_of};
 use crate::engine::Engine;
 use crate::state::streams::{Item, Read};
 use crate::state::{Position, ReaderState};
@@ -16,9 +16,9 @@ const SAVE_MILLIS: u64 = 1_000;
 const IDLE_SAVE_MILLIS: u64 = 300_000;
 
 impl Engine {
-    pub(super) fn replay(&mut self, turn: &mut Turn<'_>, reader: &mut Reader) -> Next {
+    pub(super) fn replay(&mut self, turn: &mut Turn<'_>, reader: &mut Reader) -> WaitFor {
         if !reader.may_propose(turn.now) || reader.is_filling {
-            return Next::Outcome;
+            return WaitFor::Outcome;
         }
         let mut unconfirmed = reader.state.position;
         let next = self.read_on(turn, reader, &mut unconfirmed);
@@ -26,7 +26,7 @@ impl Engine {
             // Only the replicated state may advance the position past these messages.
             let to = std::mem::replace(&mut reader.state.position, unconfirmed);
             self.propose_fill(turn, reader, Some(to));
-            return Next::Outcome;
+            return WaitFor::Outcome;
         }
         if self.sessions.get(turn.key.slot).is_some_and(|session| session.durable.is_some()) {
             let (offset, save_at) =
@@ -48,7 +48,7 @@ impl Engine {
         turn: &mut Turn<'_>,
         reader: &mut Reader,
         unconfirmed: &mut Position,
-    ) -> Next {
+    ) -> WaitFor {
         let state = &mut reader.state;
         let may_replay = self.sessions.get(turn.key.slot).is_some_and(|session| {
             session.authorizer.allows(Action::Replay, &state.selection.filter)
@@ -59,11 +59,11 @@ impl Engine {
             let offset = state.position.offset;
             let page = match read(turn.store.streams(), &state.selection, offset, turn.now) {
                 Read::Page(page) => page,
-                Read::Loading => return Next::Change,
-                Read::Gone => return Next::Gone,
+                Read::Loading => return WaitFor::Change,
+                Read::Gone => return WaitFor::Gone,
                 Read::End => {
                     reader.has_begun = true;
-                    return Next::Message;
+                    return WaitFor::Message;
                 }
                 Read::Overtaken(first) => {
                     if reader.has_begun {
@@ -77,25 +77,25 @@ impl Engine {
             for item in page.iter() {
                 state.position.offset = item.offset;
                 if turn.work >= TURN_WORK {
-                    return Next::Turn;
+                    return WaitFor::Turn;
                 }
                 turn.work += work_of(&item);
                 if !self.is_wanted(turn, state, &item) {
                     continue;
                 }
                 if item.id <= state.past_id && !may_replay {
-                    return Next::Denied(Action::Replay);
+                    return WaitFor::Denied(Action::Replay);
                 }
                 if turn.batch.is_empty() {
                     *unconfirmed = state.position;
                 }
-                if let Sending::Waits(next) = self.send_item(turn, state, &item, 0) {
+                if let SendResult::Waits(next) = self.send_item(turn, state, &item, 0) {
                     return next;
                 }
             }
             state.position.offset = page.end();
         }
-        Next::Turn
+        WaitFor::Turn
     }
 
     fn is_wanted(&self, turn: &Turn<'_>, reader: &ReaderState, item: &Item<'_>) -> bool {

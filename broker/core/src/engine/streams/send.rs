@@ -5,16 +5,16 @@ use std::fmt::Write as _;
 use broker_config::stream_address::StreamAddress;
 use broker_policy::{Action, Authorizer};
 
-use super::{Next, Turn};
+use super::{Turn, WaitFor};
 use crate::codec::packet::Publish;
 use crate::codec::{PublishHeader, UserProperties};
 use crate::connection::ConnectionSlot;
 use crate::engine::Engine;
 use crate::engine::config::size;
 use crate::engine::frames::mount_bytes;
-use crate::engine::outgoing::{Exit, Outgoing, Sent};
-use crate::engine::parts::{Outputs, Proposals};
-use crate::engine::trace::Lost;
+use crate::engine::outgoing::{HookStage, Outgoing, Sent};
+use crate::engine::trace::TracedDrop;
+use crate::engine::views::{Outputs, Proposals};
 use crate::router::Message;
 use crate::session::{ReaderTag, SessionSlot, Since};
 use crate::state::ReaderState;
@@ -36,13 +36,13 @@ const BATCH_BYTES: usize = 128 * 1024;
 
 /// The result of sending a stream message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sending {
+pub(super) enum SendResult {
     Sent(Option<PacketId>),
     /// It was added to the batch for the durable queue.
     Queued,
     /// The client is not authorised, or the message is too large.
     Refused,
-    Waits(Next),
+    Waits(WaitFor),
 }
 
 fn may_have(rights: &Authorizer, topic: &str, is_past: bool) -> bool {
@@ -56,13 +56,13 @@ impl Engine {
         reader: &mut ReaderState,
         item: &Item<'_>,
         failures: u32,
-    ) -> Sending {
+    ) -> SendResult {
         let (slot, qos) = (turn.key.slot, reader.options.qos);
         if let Some(next) = self.obstacle(turn, qos, item.bytes()) {
-            return Sending::Waits(next);
+            return SendResult::Waits(next);
         }
         let (Some(session), Some(mut publish)) = (self.sessions.get(slot), item.publish()) else {
-            return Sending::Refused;
+            return SendResult::Refused;
         };
         let is_allowed = if may_have(&session.authorizer, publish.topic, item.id <= reader.past_id)
         {
@@ -74,10 +74,10 @@ impl Engine {
             self.counters.dropped.receive_denied += 1;
             Some(false)
         };
-        let Some(is_allowed) = is_allowed else { return Sending::Waits(Next::Room) };
+        let Some(is_allowed) = is_allowed else { return SendResult::Waits(WaitFor::Room) };
         if !is_allowed {
-            self.outputs().tap(|tap| tap.lost(slot, &publish, Lost::Denied));
-            return Sending::Refused;
+            self.outputs().tap(|tap| tap.lost(slot, &publish, TracedDrop::Denied));
+            return SendResult::Refused;
         }
         (publish.qos, publish.retain) = (qos, publish.retain && reader.options.retain_as_published);
         let mut id = std::mem::take(&mut turn.id_text);
@@ -105,7 +105,7 @@ impl Engine {
             false => self.send_now(turn, reader, Outgoing::new(&publish, item.expires_at)),
         };
         turn.id_text = id;
-        if sending != Sending::Refused {
+        if sending != SendResult::Refused {
             reader.position.missed = 0;
             self.counters.stream_messages_sent += 1;
         }
@@ -113,7 +113,7 @@ impl Engine {
     }
 
     /// The condition, if any, that a message of this size must wait for.
-    fn obstacle(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<Next> {
+    fn obstacle(&mut self, turn: &Turn<'_>, qos: QoS, bytes: usize) -> Option<WaitFor> {
         let (slot, config) = (turn.key.slot, &self.config);
         if turn.is_queued {
             let messages_max = BATCH_MESSAGES.min(config.sessions.queued_messages_max as usize / 4);
@@ -125,9 +125,9 @@ impl Engine {
                 || turn.batch.len() >= messages_max
                 || turn.batch_bytes + bytes > bytes_max;
             return match turn.batch.is_empty() {
-                false => is_full.then_some(Next::Outcome),
-                true if self.sessions.has_durable(slot) => Some(Next::Room),
-                true => (!self.readers.may_fill()).then_some(Next::Log),
+                false => is_full.then_some(WaitFor::Outcome),
+                true if self.sessions.has_durable(slot) => Some(WaitFor::Room),
+                true => (!self.readers.may_fill()).then_some(WaitFor::Log),
             };
         }
         let connection = self.connections.at(turn.connection)?;
@@ -138,7 +138,7 @@ impl Engine {
             && (qos == QoS::AtMostOnce
                 || self.sessions.get(slot)?.queue.is_empty()
                     && self.deliveries().has_window(slot, window, bytes));
-        (!has_room).then_some(Next::Room)
+        (!has_room).then_some(WaitFor::Room)
     }
 
     fn send_now(
@@ -146,7 +146,7 @@ impl Engine {
         turn: &Turn<'_>,
         reader: &ReaderState,
         mut out: Outgoing<'_>,
-    ) -> Sending {
+    ) -> SendResult {
         let (slot, ids) = (turn.key.slot, reader.id.as_slice());
         let Publish { qos, retain, .. } = *out.publish;
         out.share = reader.tag.wraps().then(|| reader.tag.to_share());
@@ -165,16 +165,18 @@ impl Engine {
             }
             self.deliveries().count_in_flight(slot);
         }
-        if sent == Sent::Yes { Sending::Sent(packet_id) } else { Sending::Refused }
+        if sent == Sent::Yes { SendResult::Sent(packet_id) } else { SendResult::Refused }
     }
 }
 
 impl Turn<'_> {
-    fn add(&mut self, item: &Item<'_>, publish: &Publish<'_>) -> Sending {
-        let Ok(message) = Message::new(publish, item.expires_at) else { return Sending::Refused };
+    fn add(&mut self, item: &Item<'_>, publish: &Publish<'_>) -> SendResult {
+        let Ok(message) = Message::new(publish, item.expires_at) else {
+            return SendResult::Refused;
+        };
         self.batch_bytes += message.bytes();
         self.batch.push((item.offset, message));
-        Sending::Queued
+        SendResult::Queued
     }
 }
 
@@ -231,7 +233,7 @@ impl Outputs<'_> {
             publish.topic = &wrapped;
         }
         let mut plain = Outgoing::new(&publish, outgoing.expires_at);
-        plain.exit = Exit::Released;
+        plain.exit = HookStage::Released;
         Some(self.send_publish(now, slot, &mut plain, header, ids))
     }
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{Key, Next, Reader, Served, Turn};
+use super::{Key, Reader, Served, Turn, WaitFor};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Unsubscribe;
 use crate::engine::events::Event;
 use crate::engine::reason::Fault;
 use crate::engine::{Effect, Engine};
-use crate::hooks::Ruling;
+use crate::hooks::HookResult;
 use crate::session::{SessionSlot, Subscription, SubscriptionState};
 use crate::state::ReaderState;
 use crate::types::Millis;
@@ -123,7 +123,7 @@ impl Engine {
         now: Millis,
         slot: SessionSlot,
         unsubscribe: &Unsubscribe<'_>,
-        rulings: &[Ruling],
+        rulings: &[HookResult],
     ) -> Served {
         let mut served = Served::new();
         let filters =
@@ -135,7 +135,7 @@ impl Engine {
             };
             if !self.sessions.may_unsubscribe(slot, &reader.state.selection.filter) {
                 served.insert(place, ReasonCode::NotAuthorized);
-            } else if rulings.get(place).and_then(Ruling::refusal).is_none() {
+            } else if rulings.get(place).and_then(HookResult::refusal).is_none() {
                 self.end_reader(now, slot, text);
                 served.insert(place, ReasonCode::Success);
             }
@@ -162,20 +162,20 @@ impl Engine {
     }
 
     /// Removes a reader or closes its connection, if `next` requires it.
-    pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: Next) -> Option<()> {
-        if !matches!(next, Next::Denied(_) | Next::Gone | Next::Stuck) {
+    pub(super) fn stop_reader(&mut self, now: Millis, key: Key, next: WaitFor) -> Option<()> {
+        if !matches!(next, WaitFor::Denied(_) | WaitFor::Gone | WaitFor::Stuck) {
             return None;
         }
         let state = self.readers.get_mut(key)?.state.clone();
         let id = self.connections.at(self.sessions.get(key.slot)?.connection?)?.id;
-        if next != Next::Stuck {
+        if next != WaitFor::Stuck {
             self.end_reader(now, key.slot, state.tag.text());
         }
-        if let Next::Denied(action) = next {
+        if let WaitFor::Denied(action) = next {
             self.deliveries().tell_denied(key.slot, action, &state.selection.filter);
         } else {
             // MQTT has no other way to say that a Subscription has ended.
-            let why = if next == Next::Gone { GONE } else { STUCK };
+            let why = if next == WaitFor::Gone { GONE } else { STUCK };
             self.tell_trouble(key.slot, state.tag.text(), why.into());
             self.fail(now, id, Fault::Stream(why));
         }

@@ -17,13 +17,13 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::{Subscribe, SubscribeFilter};
 use crate::connection::{PauseReason, slot_of};
 use crate::engine::Engine;
-use crate::engine::durable::Verdict;
+use crate::engine::durable::ProposalResult;
 use crate::engine::events::Event;
 use crate::engine::hooks::ruled_subscriptions;
 use crate::engine::receive::{Handled, Interrupt};
-use crate::hooks::Ruling;
+use crate::hooks::HookResult;
 use crate::session::SessionSlot;
-use crate::state::{GROUP_LIMITS, ReadingOperation, SessionRef};
+use crate::state::{ConsumerOperation, GROUP_LIMITS, SessionRef};
 use crate::types::{ConnectionId, Millis};
 
 /// Maximum readers per session.
@@ -34,7 +34,7 @@ pub(in crate::engine) type Served = BTreeMap<usize, ReasonCode>;
 
 /// The progress of a SUBSCRIBE with stream filters.
 #[derive(Debug, Default)]
-pub(super) struct Opening {
+pub(super) struct PendingSubscribe {
     /// The number of outstanding operations.
     waits: usize,
     /// Whether the cluster had streams after step 1.
@@ -68,7 +68,7 @@ impl Engine {
         let store = self.durable.store().filter(|store| store.has_feature(Feature::Streams));
         let has_streams = store.is_some_and(|store| !store.streams().is_empty());
         if store.is_some() && !self.readers.opening.contains_key(&id) {
-            self.propose_opening(ReadingOperation::Look, id, 0);
+            self.propose_opening(ConsumerOperation::Look, id, 0);
             return Err(Interrupt::Blocked(PauseReason::Stream));
         }
         self.readers.opening.entry(id).or_default().has_streams.get_or_insert(has_streams);
@@ -96,7 +96,7 @@ impl Engine {
         now: Millis,
         (id, slot): (ConnectionId, SessionSlot),
         [sent, inner]: [&Subscribe<'_>; 2],
-        rulings: &[Ruling],
+        rulings: &[HookResult],
     ) -> Handled<Served> {
         let Some(opening) = self.readers.opening.get(&id) else { return Ok(Served::new()) };
         if opening.plans.is_none() {
@@ -150,16 +150,21 @@ impl Engine {
         let Plan { ref state, goes_on, .. } = *plan;
         if state.selection.group.is_some() && !goes_on {
             let (selection, start) = (state.selection.clone(), state.position);
-            self.propose_opening(ReadingOperation::Create { selection, start }, id, place);
+            self.propose_opening(ConsumerOperation::Create { selection, start }, id, place);
         }
         if let Some((client_id, attachment)) = self.sessions.durable_key(slot) {
             let session = SessionRef { client_id: &client_id, attachment };
             let reader = Cow::Borrowed(state);
-            self.propose_opening(ReadingOperation::Open { session, reader, goes_on }, id, place);
+            self.propose_opening(ConsumerOperation::Open { session, reader, goes_on }, id, place);
         }
     }
 
-    fn propose_opening(&mut self, operation: ReadingOperation<'_>, id: ConnectionId, place: usize) {
+    fn propose_opening(
+        &mut self,
+        operation: ConsumerOperation<'_>,
+        id: ConnectionId,
+        place: usize,
+    ) {
         self.readers.opening.entry(id).or_default().waits += 1;
         self.propose_reading(operation, ReadingWait::Subscribe(id, place));
     }
@@ -169,14 +174,14 @@ impl Engine {
         now: Millis,
         id: ConnectionId,
         place: usize,
-        is: Verdict,
+        is: ProposalResult,
     ) {
-        if is != Verdict::Full && !self.goes_on(now, id, is) {
+        if is != ProposalResult::Full && !self.goes_on(now, id, is) {
             return;
         }
         let Some(opening) = self.readers.opening.get_mut(&id) else { return };
         opening.waits -= 1;
-        if let Some(plans) = opening.plans.as_mut().filter(|_| is == Verdict::Full)
+        if let Some(plans) = opening.plans.as_mut().filter(|_| is == ProposalResult::Full)
             && let Some(Ok(plan)) =
                 plans.insert(place, Err((ReasonCode::QuotaExceeded, GROUP_LIMITS.into())))
             && let Some(slot) = self.connections.get(id).and_then(|connection| connection.session)

@@ -10,10 +10,10 @@ use crate::topic::FilterTrie;
 use crate::types::Millis;
 
 /// Readers, ordered by the offset at which they joined.
-type Crowd = BTreeSet<(u64, Key)>;
+type ReaderSet = BTreeSet<(u64, Key)>;
 
 /// The readers that have not seen the message at `offset`.
-fn before(crowd: &Crowd, offset: u64) -> impl Iterator<Item = Key> {
+fn before(crowd: &ReaderSet, offset: u64) -> impl Iterator<Item = Key> {
     crowd.iter().take_while(move |(at, _)| *at <= offset).map(|(_, key)| *key)
 }
 
@@ -23,8 +23,8 @@ pub(super) struct Tail {
     selection: Selection,
     /// No reader here needs a message before this offset.
     offset: u64,
-    all: Crowd,
-    by_filter: FilterTrie<Crowd>,
+    all: ReaderSet,
+    by_filter: FilterTrie<ReaderSet>,
     /// Whether the stream may have new messages.
     pub(super) is_due: bool,
 }
@@ -32,7 +32,7 @@ pub(super) struct Tail {
 impl Tail {
     pub(super) fn new(reader: &ReaderState) -> Self {
         let (selection, by_filter) = (reader.selection.clone(), FilterTrie::new());
-        Self { selection, offset: 0, all: Crowd::new(), by_filter, is_due: false }
+        Self { selection, offset: 0, all: ReaderSet::new(), by_filter, is_due: false }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -46,7 +46,7 @@ impl Tail {
         }
         self.all.insert((offset, key));
         self.by_filter
-            .get_or_insert_with(&reader.selection.filter, Crowd::new)
+            .get_or_insert_with(&reader.selection.filter, ReaderSet::new)
             .insert((offset, key));
     }
 
@@ -57,7 +57,7 @@ impl Tail {
             for crowd in self.by_filter.get_mut(filter) {
                 crowd.remove(&entry);
             }
-            self.by_filter.remove(filter, Crowd::is_empty);
+            self.by_filter.remove(filter, ReaderSet::is_empty);
             reader.position.offset = reader.position.offset.max(self.offset);
         }
     }

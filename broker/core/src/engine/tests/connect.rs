@@ -134,9 +134,9 @@ fn packets_after_connect_wait_for_its_answer() {
     subscribe(7, "t", AtMostOnce).encode(V5, &mut bytes).unwrap();
     Packet::PingReq.encode(V5, &mut bytes).unwrap();
     let (first, second) = bytes.split_at(bytes.len() - 3);
-    assert_eq!(rig.engine.receive(rig.now, id, first), Intake::Paused);
+    assert_eq!(rig.engine.receive(rig.now, id, first), ReadState::Paused);
     rig.settle();
-    assert_eq!(rig.engine.receive(rig.now, id, second), Intake::Paused);
+    assert_eq!(rig.engine.receive(rig.now, id, second), ReadState::Paused);
     assert_eq!(rig.received(id), [""; 0]);
     rig.grant(id, None);
     rig.settle();

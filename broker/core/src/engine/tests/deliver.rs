@@ -197,7 +197,7 @@ fn a_client_that_does_not_read_answers_is_not_read_either() {
     let mut rig = Rig::with(config, open_policy());
     let a = rig.client("a");
     let pings = [0xC0, 0].repeat(500);
-    assert_eq!(rig.engine.receive(rig.now, a, &pings), Intake::Paused);
+    assert_eq!(rig.engine.receive(rig.now, a, &pings), ReadState::Paused);
     let mut answers = 0;
     loop {
         let count = rig.received(a).len();

@@ -234,7 +234,7 @@ fn suback_waits_for_the_state_and_unsubscribe_ends_it() {
         Effect::ProposeSessions { reach, .. } => Some(*reach),
         _ => None,
     });
-    assert_eq!(reach, Some(Reach::AppliedEverywhere), "whoever publishes is to know of it");
+    assert_eq!(reach, Some(CommitLevel::AppliedEverywhere), "whoever publishes is to know of it");
     rig.answers.sessions = true;
     rig.commit_held();
     assert_eq!(rig.received(subscriber), ["SUBACK #1 0x01"]);
@@ -421,7 +421,7 @@ fn among_several_brokers_each_subscribe_waits_until_all_of_them_know() {
 }
 
 /// How far the batches have to come that the engine has proposed.
-fn reaches(rig: &Rig) -> Vec<Reach> {
+fn reaches(rig: &Rig) -> Vec<CommitLevel> {
     let reach = |effect: &Effect| match effect {
         Effect::ProposeSessions { reach, .. } => Some(*reach),
         _ => None,
@@ -432,7 +432,9 @@ fn reaches(rig: &Rig) -> Vec<Reach> {
 #[test]
 fn the_end_of_a_connection_waits_for_company_unless_something_follows_from_it() {
     let mourned = Connect { will: Some(will("will", 0)), ..returning("s") };
-    for (connect, expected) in [(returning("s"), Reach::Later), (mourned, Reach::Committed)] {
+    for (connect, expected) in
+        [(returning("s"), CommitLevel::Later), (mourned, CommitLevel::Committed)]
+    {
         let mut rig = Rig::durable();
         let id = rig.connect(connect);
         rig.answers.sessions = false;
@@ -444,7 +446,7 @@ fn the_end_of_a_connection_waits_for_company_unless_something_follows_from_it() 
     rig.subscribe(id, "$share/g/t", AtLeastOnce);
     rig.answers.sessions = false;
     rig.lose(id);
-    assert_eq!(reaches(&rig), [Reach::Committed], "others of the group get what it leaves");
+    assert_eq!(reaches(&rig), [CommitLevel::Committed], "others of the group get what it leaves");
 }
 
 #[test]

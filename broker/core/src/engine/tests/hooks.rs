@@ -8,26 +8,32 @@ use super::rig::*;
 use crate::codec::ReasonCode;
 use crate::codec::packet::*;
 use crate::engine::EngineConfig;
-use crate::gate::{Memory, Remark};
 use crate::hooks::*;
 use crate::types::{ConnectionId, QoS};
+use crate::validation::{HookReason, Memory};
 
 /// It sees the topics below `in/` as they enter, and those below `out/` as they leave.
 #[derive(Debug, Clone, Default)]
 struct Open(Arc<Mutex<Vec<Ticket>>>);
 
 impl Hooks for Open {
-    fn interest(&self) -> Interest {
-        Interest { deliver: vec!["out/#".into()], ..Interest::default() }
+    fn interest(&self) -> EnabledHooks {
+        EnabledHooks { deliver: vec!["out/#".into()], ..EnabledHooks::default() }
     }
 
     fn sees(&self, topic: &str) -> bool {
         topic.starts_with("in/")
     }
 
-    fn ask(&mut self, question: &Question<'_>, _: Option<&mut Memory>) -> (Option<Ruling>, u64) {
+    fn ask(
+        &mut self,
+        question: &HookCall<'_>,
+        _: Option<&mut Memory>,
+    ) -> (Option<HookResult>, u64) {
         match question.subject {
-            Subject::Deliver(Publish { payload: b"heavy", .. }) => (Some(Ruling::Pass), 200_000),
+            HookEvent::Deliver(Publish { payload: b"heavy", .. }) => {
+                (Some(HookResult::Pass), 200_000)
+            }
             _ => {
                 self.0.lock().unwrap().push(question.ticket);
                 (None, 1)
@@ -42,20 +48,20 @@ impl Open {
     }
 
     /// Answers the one question that is open.
-    fn rule(&self, rig: &mut Rig, ruling: Ruling) {
+    fn rule(&self, rig: &mut Rig, ruling: HookResult) {
         let [ticket] = self.tickets()[..] else { panic!("not exactly one question is open") };
         rule(rig, ticket, ruling);
     }
 }
 
-fn rule(rig: &mut Rig, ticket: Ticket, ruling: Ruling) {
+fn rule(rig: &mut Rig, ticket: Ticket, ruling: HookResult) {
     rig.engine.ruled(rig.now, ticket, ruling);
     rig.settle();
 }
 
-fn refused(is_transient: bool) -> Ruling {
+fn refused(is_transient: bool) -> HookResult {
     let code = ReasonCode::ImplementationSpecificError;
-    Ruling::Refused(Box::new(Remark { text: "no".into(), code, is_transient }))
+    HookResult::Refused(Box::new(HookReason { text: "no".into(), code, is_transient }))
 }
 
 /// Adds the hooks, a subscriber to everything, and a publisher.
@@ -87,7 +93,7 @@ fn a_ruling_counts_for_its_own_packet_also_when_the_extension_is_gone() {
     rule(&mut rig, first, refused(false));
     rig.engine.set_hooks(Some(Box::new(open.clone())));
     (3..=4).for_each(|id| send(&mut rig, from, &format!("in/{id}"), AtLeastOnce, id));
-    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, HookResult::Pass);
     open.rule(&mut rig, refused(false));
     assert_eq!(rig.received(from), ["PUBACK #1", "PUBACK #2", "PUBACK #3", "PUBACK #4 0x83"]);
     assert_eq!(topics(&mut rig, to), "in/1 in/2 in/3");
@@ -102,9 +108,9 @@ fn a_late_ruling_does_nothing_to_the_next_connection_in_the_slot() {
     rig.lose(from);
     let next = rig.client("next");
     send(&mut rig, next, "in/new", AtMostOnce, 0);
-    rule(&mut rig, late, Ruling::Pass);
+    rule(&mut rig, late, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "");
-    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "in/new");
 }
 
@@ -116,10 +122,10 @@ fn wills_keep_their_order_whichever_ruling_comes_first() {
         rig.lose(client);
     }
     let [first, second, third] = open.tickets()[..] else { panic!() };
-    rule(&mut rig, third, Ruling::Pass);
+    rule(&mut rig, third, HookResult::Pass);
     rule(&mut rig, second, refused(false));
     assert_eq!((topics(&mut rig, to), rig.engine.holds_due()), (String::new(), true));
-    rule(&mut rig, first, Ruling::Pass);
+    rule(&mut rig, first, HookResult::Pass);
     assert_eq!((topics(&mut rig, to), rig.engine.holds_due()), ("in/1 in/3".to_owned(), false));
 }
 
@@ -131,7 +137,7 @@ fn a_promised_delivery_stays_first_until_the_extension_has_looked_at_it() {
     send(&mut rig, from, "plain/2", AtMostOnce, 0);
     (0..3).for_each(|_| open.rule(&mut rig, refused(true)));
     assert_eq!(topics(&mut rig, to), "");
-    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "out/1 plain/2");
     assert_eq!(rig.engine.counters().dropped.extension_refused, 1);
 }
@@ -145,7 +151,7 @@ fn held_deliveries_keep_to_the_limit_of_the_output() {
     let counters = *rig.engine.counters();
     assert!(counters.dropped.slow_consumer > 900 && counters.queued_messages == 1, "{counters:?}");
     (counters.dropped.slow_consumer..1_000).for_each(|_| open.rule(&mut rig, refused(false)));
-    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "out/kept");
 }
 
@@ -188,10 +194,10 @@ fn a_held_delivery_is_not_sent_after_its_expiry_or_without_its_right() {
     rig.send(from, &Packet::Publish(short));
     (2..=3).for_each(|id| send(&mut rig, from, &format!("out/{id}"), AtLeastOnce, id));
     rig.wait(1_000);
-    (0..2).for_each(|_| open.rule(&mut rig, Ruling::Pass));
+    (0..2).for_each(|_| open.rule(&mut rig, HookResult::Pass));
     let acls = [(AclType::PublishClientReceive, "#", false)];
     rig.engine.set_policy(rig.now, Arc::new(policy(&["to"], &acls)));
-    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, HookResult::Pass);
     assert_eq!(topics(&mut rig, to), "out/2");
     let dropped = rig.engine.counters().dropped;
     assert_eq!((dropped.expired, dropped.receive_denied), (1, 1));
@@ -205,13 +211,13 @@ fn a_resent_message_of_qos_2_arrives_once_and_its_exchange_ends() {
     rig.subscribe(back, "out/#", ExactlyOnce);
     for id in 1..=2 {
         send(&mut rig, from, &format!("out/{id}"), ExactlyOnce, id);
-        open.tickets().into_iter().for_each(|ticket| rule(&mut rig, ticket, Ruling::Pass));
+        open.tickets().into_iter().for_each(|ticket| rule(&mut rig, ticket, HookResult::Pass));
     }
     rig.lose(back);
     let back = rig.connect_returning("back");
     rig.received(back);
     rig.send(back, &Packet::PubRec(ack(1)));
-    open.rule(&mut rig, Ruling::Pass);
+    open.rule(&mut rig, HookResult::Pass);
     open.rule(&mut rig, refused(false));
     assert_eq!(rig.received(back), ["PUBREL #1", "PUBREL #2"]);
 }
@@ -225,7 +231,7 @@ fn few_delayed_messages_wait_for_a_ruling_at_a_time() {
     rig.wait(1_000);
     assert_eq!(rig.engine.counters().delayed_messages, 36);
     for _ in 0..2 {
-        open.tickets().into_iter().for_each(|ticket| rule(&mut rig, ticket, Ruling::Pass));
+        open.tickets().into_iter().for_each(|ticket| rule(&mut rig, ticket, HookResult::Pass));
         rig.wait(1);
     }
     assert_eq!(rig.received(to).len(), 100);

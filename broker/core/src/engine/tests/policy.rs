@@ -135,7 +135,7 @@ fn a_policy_that_changes_while_a_client_connects_is_minded() {
     let a = rig.open();
     rig.send(a, &Packet::Connect(as_user("a", "u")));
     set_client(&mut rig, |client| client.disabled = true);
-    let outcome = AuthOutcome::Accepted { username: Some("u".into()), proof: AuthProof::None };
+    let outcome = AuthOutcome::Accepted { username: Some("u".into()), proof: AuthMethod::None };
     rig.engine.authenticated(rig.now, a, outcome);
     assert_eq!(rig.received(a), [format!("CONNACK {:#04x}", ReasonCode::NotAuthorized.as_u8())]);
 }
@@ -152,7 +152,7 @@ fn a_client_beyond_its_quota_is_read_more_slowly_and_loses_nothing() {
         let payload = number.to_string();
         Packet::Publish(publish("t", AtMostOnce, 0, &payload)).encode(V5, &mut bytes).unwrap();
     }
-    assert_eq!(rig.engine.receive(rig.now, a, &bytes), Intake::Paused);
+    assert_eq!(rig.engine.receive(rig.now, a, &bytes), ReadState::Paused);
     let first = rig.received(b).len();
     assert!((10..=11).contains(&first), "{first}");
     rig.resumed.clear();

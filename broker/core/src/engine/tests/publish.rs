@@ -189,7 +189,7 @@ fn a_client_that_floods_pending_acknowledgements_is_paused() {
         let retained = Publish { retain: true, ..publish("t", AtLeastOnce, id, "x") };
         Packet::Publish(retained).encode(V311, &mut bytes).unwrap();
     }
-    assert_eq!(rig.engine.receive(rig.now, a, &bytes), Intake::Paused);
+    assert_eq!(rig.engine.receive(rig.now, a, &bytes), ReadState::Paused);
     rig.settle();
     assert_eq!(rig.effects.len(), 1025);
     rig.answers.propose = true;

@@ -241,8 +241,8 @@ impl Rig {
         match effect {
             Effect::Authenticate { connection, request } if self.answers.authenticate => {
                 let proof = match (&request.username, &request.password) {
-                    (Some(_), Some(_)) => AuthProof::Password,
-                    _ => AuthProof::None,
+                    (Some(_), Some(_)) => AuthMethod::Password,
+                    _ => AuthMethod::None,
                 };
                 let outcome = AuthOutcome::Accepted { username: request.username.clone(), proof };
                 self.engine.authenticated(now, connection, outcome);

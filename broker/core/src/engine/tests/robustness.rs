@@ -119,7 +119,7 @@ impl World {
         match effect {
             Effect::Authenticate { connection, .. } => {
                 let outcome = match is_good {
-                    true => AuthOutcome::Accepted { username: None, proof: AuthProof::None },
+                    true => AuthOutcome::Accepted { username: None, proof: AuthMethod::None },
                     false => AuthOutcome::Refused { reason_code: ReasonCode::NotAuthorized },
                 };
                 engine.authenticated(now, connection, outcome);

@@ -4,10 +4,10 @@ use broker_admin_api::TraceEvent;
 use broker_policy::AclType;
 
 use super::rig::*;
+use crate::capture::{Captures, Subject, TapEntry, TapSpec};
 use crate::codec::packet::*;
 use crate::codec::{ReasonCode, Sensitive};
 use crate::engine::{AuthOutcome, EngineConfig};
-use crate::tap::{Harvest, Seen, Subject, TapSpec};
 use crate::types::{ConnectionId, QoS};
 
 pub(super) struct Tapped {
@@ -22,13 +22,13 @@ impl Tapped {
         Self { rig, specs }
     }
 
-    fn harvest(&mut self) -> Harvest {
+    fn harvest(&mut self) -> Captures {
         self.rig.engine.exchange_taps(self.rig.now, &self.specs)
     }
 
     fn events(&mut self) -> Vec<TraceEvent> {
         let seen = self.harvest().catches.remove(0).1.seen.into_iter();
-        seen.filter_map(|seen| if let Seen::Event(event) = seen { Some(event) } else { None })
+        seen.filter_map(|seen| if let TapEntry::Event(event) = seen { Some(event) } else { None })
             .collect()
     }
 

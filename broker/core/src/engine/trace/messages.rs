@@ -6,23 +6,23 @@ use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
 use broker_policy::Action;
 
 use super::packets::words;
-use super::{Probe, Ruling, Who};
+use super::{Probe, TraceOutcome, TracedClient};
+use crate::capture::shortened;
 use crate::codec::packet::Publish;
 use crate::codec::{PacketType, PublishHeader, ReasonCode};
 use crate::connection::ConnectionSlot;
 use crate::engine::outgoing::Outgoing;
+use crate::message_store::StoredMessage;
 use crate::router::{Message, Route};
 use crate::session::SessionSlot;
-use crate::state::{Loss, Undelivered};
-use crate::stored::StoredMessage;
-use crate::tap::shortened;
+use crate::state::{DropCause, Undelivered};
 use crate::types::{Millis, PacketId, QoS};
 
 /// Why a receiver does not get a message.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::engine) enum Lost<'a> {
+pub(in crate::engine) enum TracedDrop<'a> {
     /// A cause that rule events also report.
-    Undelivered(Loss),
+    Undelivered(DropCause),
     /// The receiver is not authorised.
     Denied,
     /// The message has QoS 0, and the client is not connected.
@@ -37,8 +37,8 @@ pub(in crate::engine) enum Lost<'a> {
     Withheld(&'a str),
 }
 
-impl Lost<'_> {
-    pub(in crate::engine) const EXPIRED: Self = Self::Undelivered(Loss::Expired);
+impl TracedDrop<'_> {
+    pub(in crate::engine) const EXPIRED: Self = Self::Undelivered(DropCause::Expired);
 }
 
 /// The origin of a message without a PUBLISH packet: its kind, client ID and username.
@@ -61,28 +61,28 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn who(self) -> Who<'a> {
+    fn who(self) -> TracedClient<'a> {
         let client_id = Some(self.1).filter(|id| !id.is_empty());
-        Who { client_id, username: self.2, rights: None }
+        TracedClient { client_id, username: self.2, rights: None }
     }
 }
 
 impl<'a> Probe<'a> {
-    fn client(&self, slot: SessionSlot) -> Who<'a> {
-        Who::of(self.sessions.get(slot))
+    fn client(&self, slot: SessionSlot) -> TracedClient<'a> {
+        TracedClient::of(self.sessions.get(slot))
     }
 
-    fn receiver(&self, slot: ConnectionSlot) -> Who<'a> {
+    fn receiver(&self, slot: ConnectionSlot) -> TracedClient<'a> {
         let session = self.connections.at(slot).and_then(|connection| connection.session);
-        session.map_or_else(Who::default, |slot| self.client(slot))
+        session.map_or_else(TracedClient::default, |slot| self.client(slot))
     }
 
     fn message(
         &mut self,
-        who: Who<'_>,
+        who: TracedClient<'_>,
         direction: TraceDirection,
         publish: &Publish<'_>,
-        ruling: impl Fn() -> Ruling,
+        ruling: impl Fn() -> TraceOutcome,
     ) {
         let of_client = who.client_id.map_or(0, |client_id| self.taps.of_client(client_id));
         let marks = of_client | self.taps.of_topic(publish.topic);
@@ -112,7 +112,7 @@ impl<'a> Probe<'a> {
         self.message(who, In, publish, || who.ruling(Allowed, Action::Publish, publish.topic));
         if publish.qos != QoS::AtMostOnce && route.durable.shards != 0 {
             let why = "queued for durable sessions";
-            self.outward(Who::default(), publish, || Ruling::new(Queued, why));
+            self.outward(TracedClient::default(), publish, || TraceOutcome::new(Queued, why));
         }
     }
 
@@ -124,7 +124,7 @@ impl<'a> Probe<'a> {
         verdict: TraceVerdict,
         why: &str,
     ) {
-        self.message(self.client(slot), In, publish, || Ruling::new(verdict, why));
+        self.message(self.client(slot), In, publish, || TraceOutcome::new(verdict, why));
     }
 
     /// Traces a client message that reaches no subscriber, with its reason code.
@@ -146,9 +146,9 @@ impl<'a> Probe<'a> {
                 )
             }
             ReasonCode::NoMatchingSubscribers => {
-                Ruling::new(Dropped, "no subscriber, rule or bridge matches this topic")
+                TraceOutcome::new(Dropped, "no subscriber, rule or bridge matches this topic")
             }
-            _ => Ruling::new(Refused, words(reason_code.into(), PacketType::PubAck, config)),
+            _ => TraceOutcome::new(Refused, words(reason_code.into(), PacketType::PubAck, config)),
         });
     }
 
@@ -160,7 +160,7 @@ impl<'a> Probe<'a> {
         publish: &Publish<'_>,
     ) {
         self.taps.count(now, source.who().client_id, publish);
-        self.message(source.who(), In, publish, || Ruling::new(Allowed, source.0));
+        self.message(source.who(), In, publish, || TraceOutcome::new(Allowed, source.0));
     }
 
     /// Traces a broker-originated message that is not published.
@@ -170,7 +170,7 @@ impl<'a> Probe<'a> {
         publish: &Publish<'_>,
         why: &str,
     ) {
-        self.message(source.who(), In, publish, || Ruling::new(Dropped, why).after(source.0));
+        self.message(source.who(), In, publish, || TraceOutcome::new(Dropped, why).after(source.0));
     }
 
     /// Traces a broker-originated message that validation transformed or rejected.
@@ -181,7 +181,9 @@ impl<'a> Probe<'a> {
         verdict: TraceVerdict,
         why: impl Fn() -> String,
     ) {
-        self.message(source.who(), In, publish, || Ruling::new(verdict, why()).after(source.0));
+        self.message(source.who(), In, publish, || {
+            TraceOutcome::new(verdict, why()).after(source.0)
+        });
     }
 
     /// Traces a PUBLISH sent to a client.
@@ -208,11 +210,16 @@ impl<'a> Probe<'a> {
             Some(_) => "queued until the client can receive it",
             None => "queued until the client connects",
         };
-        self.outward(self.client(slot), publish, || Ruling::new(Queued, why));
+        self.outward(self.client(slot), publish, || TraceOutcome::new(Queued, why));
     }
 
     /// As [`Self::message`]. The publisher's Packet Identifier means nothing to a receiver.
-    fn outward(&mut self, who: Who<'_>, publish: &Publish<'_>, ruling: impl Fn() -> Ruling) {
+    fn outward(
+        &mut self,
+        who: TracedClient<'_>,
+        publish: &Publish<'_>,
+        ruling: impl Fn() -> TraceOutcome,
+    ) {
         self.message(who, Out, &Publish { packet_id: None, ..*publish }, ruling);
     }
 
@@ -221,9 +228,9 @@ impl<'a> Probe<'a> {
         &mut self,
         slot: impl Into<Option<SessionSlot>>,
         publish: &Publish<'_>,
-        lost: Lost<'_>,
+        lost: TracedDrop<'_>,
     ) {
-        let who = slot.into().map_or_else(Who::default, |slot| self.client(slot));
+        let who = slot.into().map_or_else(TracedClient::default, |slot| self.client(slot));
         self.lost_for(who, publish, lost);
     }
 
@@ -232,7 +239,7 @@ impl<'a> Probe<'a> {
         &mut self,
         slot: ConnectionSlot,
         publish: &Publish<'_>,
-        lost: Lost<'_>,
+        lost: TracedDrop<'_>,
     ) {
         self.lost_for(self.receiver(slot), publish, lost);
     }
@@ -242,7 +249,7 @@ impl<'a> Probe<'a> {
         &mut self,
         slot: SessionSlot,
         message: &Message,
-        lost: Lost<'_>,
+        lost: TracedDrop<'_>,
     ) {
         if let Some(publish) = &message.publish() {
             self.lost(slot, publish, lost);
@@ -251,7 +258,7 @@ impl<'a> Probe<'a> {
 
     /// Traces a message that expired in a durable session.
     pub(in crate::engine) fn expired_stored(&mut self, slot: SessionSlot, message: &StoredMessage) {
-        self.lost_stored(self.client(slot), message, Loss::Expired);
+        self.lost_stored(self.client(slot), message, DropCause::Expired);
     }
 
     /// Traces deliveries dropped by the replicated state.
@@ -263,32 +270,36 @@ impl<'a> Probe<'a> {
     }
 
     /// The message may be on disk, so it is read only if a trace could match.
-    fn lost_stored(&mut self, who: Who<'_>, message: &StoredMessage, loss: Loss) {
+    fn lost_stored(&mut self, who: TracedClient<'_>, message: &StoredMessage, loss: DropCause) {
         let is_traced = who.client_id.is_some_and(|id| self.taps.of_client(id) != 0);
         if (is_traced || self.taps.has_topic_traces())
             && let Ok(message) = message.load()
             && let Some(publish) = message.publish()
         {
-            self.lost_for(who, &publish, Lost::Undelivered(loss));
+            self.lost_for(who, &publish, TracedDrop::Undelivered(loss));
         }
     }
 
-    fn lost_for(&mut self, who: Who<'_>, publish: &Publish<'_>, lost: Lost<'_>) {
+    fn lost_for(&mut self, who: TracedClient<'_>, publish: &Publish<'_>, lost: TracedDrop<'_>) {
         self.outward(who, publish, || {
             let why: &str = match lost {
-                Lost::Denied => return who.ruling(Refused, Action::Receive, publish.topic),
-                Lost::NoMember(group) => &format!("{group} has no member that can receive it"),
-                Lost::Undelivered(Loss::QueueFull) => "the session's queue is full",
-                Lost::Undelivered(Loss::SlowConsumer) => {
+                TracedDrop::Denied => return who.ruling(Refused, Action::Receive, publish.topic),
+                TracedDrop::NoMember(group) => {
+                    &format!("{group} has no member that can receive it")
+                }
+                TracedDrop::Undelivered(DropCause::QueueFull) => "the session's queue is full",
+                TracedDrop::Undelivered(DropCause::SlowConsumer) => {
                     "the client reads too slowly, and QoS 0 is not queued"
                 }
-                Lost::Undelivered(Loss::Expired) => "the message or its session has expired",
-                Lost::Withheld(why) => why,
-                Lost::Offline => "the client is not connected, and QoS 0 is not queued",
-                Lost::TooLarge => "it is larger than the client's Maximum Packet Size",
-                Lost::Unmounted => "the topic is outside the listener's mount point",
+                TracedDrop::Undelivered(DropCause::Expired) => {
+                    "the message or its session has expired"
+                }
+                TracedDrop::Withheld(why) => why,
+                TracedDrop::Offline => "the client is not connected, and QoS 0 is not queued",
+                TracedDrop::TooLarge => "it is larger than the client's Maximum Packet Size",
+                TracedDrop::Unmounted => "the topic is outside the listener's mount point",
             };
-            Ruling::new(Dropped, why)
+            TraceOutcome::new(Dropped, why)
         });
     }
 }

@@ -1,4 +1,4 @@
-//! Records engine events for [live traces](crate::tap) (taps). Without an active trace, each call
+//! Records engine events for [live traces](crate::capture) (taps). Without an active trace, each call
 //! to [`Outputs::tap`] costs one comparison.
 
 mod messages;
@@ -8,18 +8,18 @@ use broker_admin_api::{TraceDirection, TraceEvent, TracePacket, TraceVerdict};
 use broker_policy::realm::name_of;
 use broker_policy::{Action, Authorizer, Because};
 
-pub(super) use messages::{Lost, Source};
+pub(super) use messages::{Source, TracedDrop};
 
-use super::parts::Outputs;
+use super::views::Outputs;
 use super::{Engine, EngineConfig};
+use crate::capture::{Captures, Subject, TapSpec, Taps, shortened};
 use crate::connection::Connections;
 use crate::session::{Session, Sessions};
-use crate::tap::{Harvest, Subject, TapSpec, Taps, shortened};
 use crate::types::{ConnectionId, Millis};
 
 impl Engine {
     /// Returns the captured events, and replaces the active taps with `specs`.
-    pub fn exchange_taps(&mut self, now: Millis, specs: &[TapSpec]) -> Harvest {
+    pub fn exchange_taps(&mut self, now: Millis, specs: &[TapSpec]) -> Captures {
         self.stamp_taps(|| now);
         let is_trace =
             |spec: &TapSpec| matches!(spec.subject, Subject::Client(_) | Subject::Topic(_));
@@ -77,13 +77,13 @@ fn probe(
 
 /// The client that an event is about, as far as it is known.
 #[derive(Clone, Copy, Default)]
-struct Who<'a> {
+struct TracedClient<'a> {
     client_id: Option<&'a str>,
     username: Option<&'a str>,
     rights: Option<&'a Authorizer>,
 }
 
-impl<'a> Who<'a> {
+impl<'a> TracedClient<'a> {
     fn of(session: Option<&'a Session>) -> Self {
         session.map_or_else(Self::default, |session| Self {
             client_id: Some(session.client_id.as_str()),
@@ -92,7 +92,12 @@ impl<'a> Who<'a> {
         })
     }
 
-    fn event(self, direction: TraceDirection, packet: TracePacket, ruling: Ruling) -> TraceEvent {
+    fn event(
+        self,
+        direction: TraceDirection,
+        packet: TracePacket,
+        ruling: TraceOutcome,
+    ) -> TraceEvent {
         TraceEvent {
             at_ms: 0,
             broker: String::new(),
@@ -114,28 +119,31 @@ impl<'a> Who<'a> {
     }
 
     /// Explains which ACL caused an authorisation decision.
-    fn ruling(self, verdict: TraceVerdict, action: Action, topic: &str) -> Ruling {
+    fn ruling(self, verdict: TraceVerdict, action: Action, topic: &str) -> TraceOutcome {
         let is_allowed = verdict == TraceVerdict::Allowed;
         let verb = if is_allowed { "allowed" } else { "denied" };
-        let Some(rights) = self.rights else { return Ruling::new(verdict, verb) };
+        let Some(rights) = self.rights else { return TraceOutcome::new(verdict, verb) };
         let explanation = rights.explain(action, topic);
         let role = match &explanation.because {
             Because::SourceDecides if verdict != TraceVerdict::None => {
-                return Ruling::new(verdict, format!("{verb} by the user's identity provider"));
+                return TraceOutcome::new(
+                    verdict,
+                    format!("{verb} by the user's identity provider"),
+                );
             }
             // Receiving is allowed, so this is a queued message of a revoked subscription.
             _ if explanation.is_allowed && !is_allowed && action == Action::Receive => {
-                return Ruling::new(verdict, "denied: the client may no longer subscribe");
+                return TraceOutcome::new(verdict, "denied: the client may no longer subscribe");
             }
             _ if explanation.is_allowed && !is_allowed && rights.reads_flags() => {
-                return Ruling::new(
+                return TraceOutcome::new(
                     verdict,
                     "denied by the login's ACL for this QoS or RETAIN flag",
                 );
             }
             // For example, a `$CONTROL` command while commands are disabled.
             _ if explanation.is_allowed && !is_allowed => {
-                return Ruling::new(
+                return TraceOutcome::new(
                     verdict,
                     "denied: the broker does not accept this message on this topic",
                 );
@@ -145,18 +153,18 @@ impl<'a> Who<'a> {
             }
             _ => None,
         };
-        Ruling { verdict, why: explanation.to_string(), role }
+        TraceOutcome { verdict, why: explanation.to_string(), role }
     }
 }
 
 /// A packet's traced outcome and its reason.
-struct Ruling {
+struct TraceOutcome {
     verdict: TraceVerdict,
     why: String,
     role: Option<String>,
 }
 
-impl Ruling {
+impl TraceOutcome {
     fn new(verdict: TraceVerdict, why: impl Into<String>) -> Self {
         Self { verdict, why: why.into(), role: None }
     }

@@ -4,7 +4,8 @@ use broker_admin_api::TraceDirection::{self, In, Out};
 use broker_admin_api::{TraceEvent, TracePacket, TraceVerdict};
 use broker_policy::Action;
 
-use super::{Probe, Ruling, Who};
+use super::{Probe, TraceOutcome, TracedClient};
+use crate::capture::{Marks, shortened};
 use crate::codec::packet::{Connect, Packet};
 use crate::codec::{PacketType, ReasonCode};
 use crate::connection::{ConnectionSlot, slot_of};
@@ -12,7 +13,6 @@ use crate::engine::EngineConfig;
 use crate::engine::connect::asked_expiry_seconds;
 use crate::engine::output::AckPacket;
 use crate::engine::reason::Fault;
-use crate::tap::{Marks, shortened};
 use crate::types::{ConnectionId, PacketId, ProtocolVersion, QoS};
 
 /// Maximum reason codes listed for a SUBACK or UNSUBACK.
@@ -20,9 +20,9 @@ const CODES_MAX: usize = 16;
 
 impl<'a> Probe<'a> {
     /// The client of a connection and its traces; `None` if it has none.
-    fn traced(&self, slot: ConnectionSlot) -> Option<(Who<'a>, Marks)> {
+    fn traced(&self, slot: ConnectionSlot) -> Option<(TracedClient<'a>, Marks)> {
         let connection = self.connections.at(slot)?;
-        let who = Who::of(connection.session.and_then(|slot| self.sessions.get(slot)));
+        let who = TracedClient::of(connection.session.and_then(|slot| self.sessions.get(slot)));
         let marks = match who.client_id {
             Some(client_id) => self.taps.of_client(client_id),
             None => self.taps.of_connecting(connection.id),
@@ -91,7 +91,7 @@ impl<'a> Probe<'a> {
             }
             None => words(fault, PacketType::ConnAck, self.config),
         };
-        let ruling = || Ruling::new(TraceVerdict::Refused, why.as_str());
+        let ruling = || TraceOutcome::new(TraceVerdict::Refused, why.as_str());
         self.taps.record(marks, None, || who.event(Out, TracePacket::ConnAck, ruling()));
     }
 
@@ -111,7 +111,7 @@ impl<'a> Probe<'a> {
 
     fn ended(&mut self, id: ConnectionId, direction: TraceDirection, why: impl Fn() -> String) {
         let Some((who, marks)) = self.traced(slot_of(id)) else { return };
-        let ruling = || Ruling::new(TraceVerdict::None, why());
+        let ruling = || TraceOutcome::new(TraceVerdict::None, why());
         self.taps.record(marks, None, || who.event(direction, TracePacket::Close, ruling()));
     }
 
@@ -168,8 +168,8 @@ impl<'a> Probe<'a> {
 fn describe(
     packet: &Packet<'_>,
     config: Option<&EngineConfig>,
-) -> (TracePacket, Option<PacketId>, Ruling) {
-    let plain = |why: &str| Ruling::new(TraceVerdict::None, why);
+) -> (TracePacket, Option<PacketId>, TraceOutcome) {
+    let plain = |why: &str| TraceOutcome::new(TraceVerdict::None, why);
     let coded = |codes: &mut dyn Iterator<Item = ReasonCode>| {
         let codes: Vec<ReasonCode> = codes.take(CODES_MAX).collect();
         let is_refused = codes.iter().any(|code| code.is_error());
@@ -179,7 +179,7 @@ fn describe(
             (None, _) => name(code),
         };
         let why = codes.into_iter().map(text).collect::<Vec<_>>().join(", ");
-        Ruling::new(if is_refused { TraceVerdict::Refused } else { TraceVerdict::None }, why)
+        TraceOutcome::new(if is_refused { TraceVerdict::Refused } else { TraceVerdict::None }, why)
     };
     let one = |code: ReasonCode| match code {
         ReasonCode::Success => plain(""),
@@ -189,7 +189,7 @@ fn describe(
         Packet::Connect(connect) => (TracePacket::Connect, None, plain(&terms(connect))),
         Packet::ConnAck(connack) => {
             let why = if connack.session_present { "session resumed" } else { "a new session" };
-            (TracePacket::ConnAck, None, Ruling::new(TraceVerdict::Allowed, why))
+            (TracePacket::ConnAck, None, TraceOutcome::new(TraceVerdict::Allowed, why))
         }
         Packet::Publish(publish) => (TracePacket::Publish, publish.packet_id, plain("")),
         Packet::PubAck(ack) => (TracePacket::PubAck, Some(ack.packet_id), one(ack.reason_code)),

@@ -1,6 +1,6 @@
 //! The exchange of subscription interest between this node's workers and its peers. Pure.
 
-mod hearing;
+mod receive;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -69,7 +69,7 @@ pub struct InterestGossip {
     /// For a peer whose first snapshot had several parts: the worker update that completes it.
     first_sets: BTreeMap<NodeId, u64>,
     /// Reconnected peers whose groups the workers have only partly received.
-    returning: BTreeMap<NodeId, hearing::Returning>,
+    returning: BTreeMap<NodeId, receive::GroupRestore>,
     actions: Vec<InterestAction>,
 }
 

@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::{Job, Position, ReaderState, ReadingOperation, Report, Selection};
+use super::{ConsumerOperation, Job, Position, ReaderState, Report, Selection};
 use crate::codec::packet::{Publish, PublishProperties};
 use crate::feed::Stamp;
 use crate::router::Message;
 use crate::session::Since;
 use crate::state::OperationOutcome::{self, Done, Full, NoFeed, Stale};
 use crate::state::sessions::entry::Entry;
-use crate::state::work::MESSAGE;
-use crate::state::{Applying, MessageForm, SessionRef};
+use crate::state::work_budget::MESSAGE;
+use crate::state::{Applier, MessageForm, SessionRef};
 use crate::types::{Millis, NodeId, QoS};
 
 /// The event topic for a message that has exhausted its delivery attempts.
 const GIVEN_UP_TOPIC: &str = "$events/stream_given_up";
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(in crate::state) fn change_reading(
         &mut self,
-        operation: ReadingOperation<'_>,
+        operation: ConsumerOperation<'_>,
     ) -> OperationOutcome {
-        use ReadingOperation as Op;
+        use ConsumerOperation as Op;
         let store = self.store;
         let outcome = match operation {
             Op::Look => return Done,

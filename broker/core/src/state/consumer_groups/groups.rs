@@ -51,7 +51,7 @@ pub struct GroupStatus {
 
 /// The work assigned to a group member.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct MemberWork {
     /// New leases by number; `None` if it is not a member.
     pub(crate) leases: Option<Vec<(u64, Job)>>,
     pub(crate) ack_timeout_millis: u64,
@@ -72,7 +72,7 @@ struct Group {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct OfStream {
+struct StreamGroups {
     incarnation: u64,
     groups: BTreeMap<Arc<str>, Group>,
 }
@@ -80,7 +80,7 @@ struct OfStream {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::state) struct Groups {
     /// An entry for each declared stream.
-    streams: BTreeMap<String, OfStream>,
+    streams: BTreeMap<String, StreamGroups>,
     last_epoch: u64,
 }
 
@@ -157,7 +157,7 @@ impl Groups {
                 (group.is_declared, group.ack_timeout_millis, group.tries) =
                     (true, declared.ack_timeout_millis, declared.tries_max);
             }
-            self.streams.insert(spec.name, OfStream { incarnation, groups });
+            self.streams.insert(spec.name, StreamGroups { incarnation, groups });
         }
     }
 
@@ -165,7 +165,7 @@ impl Groups {
     pub(super) fn create(&mut self, of: &Selection, start: Option<Position>) -> OperationOutcome {
         let stream =
             self.streams.get_mut(&*of.stream).filter(|it| it.incarnation == of.incarnation);
-        let (Some(OfStream { groups, .. }), Some(name)) = (stream, &of.group) else {
+        let (Some(StreamGroups { groups, .. }), Some(name)) = (stream, &of.group) else {
             return OperationOutcome::NoFeed;
         };
         if let Some(start) = start.filter(|_| !groups.contains_key(name)) {
@@ -257,14 +257,14 @@ impl ReplicatedState {
     }
 
     /// A member's new work since lease `after`; `None` if its group no longer exists.
-    pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<Standing> {
+    pub(crate) fn standing(&self, of: &Selection, id: MemberId, after: u64) -> Option<MemberWork> {
         let bounds = self.streams().bounds(&of.stream)?;
         let mut reading = self.consumers.lock();
         let group = reading.groups.group(of)?;
         let queue = group.queues.get(&of.filter);
         let short =
             queue.filter(|it| it.next.offset < bounds.end && it.wants_scan(id, bounds.first));
-        Some(Standing {
+        Some(MemberWork {
             leases: queue.and_then(|queue| queue.leases(id, after)),
             ack_timeout_millis: group.ack_timeout_millis,
             scan: short.map(|queue| (queue.epoch, queue.next)),

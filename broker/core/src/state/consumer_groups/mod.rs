@@ -15,23 +15,23 @@ use rpds::RedBlackTreeMapSync;
 pub(crate) use groups::GROUP_LIMITS;
 pub use groups::GroupStatus;
 pub use operation::{
-    LeaseEnd, MemberId, Position, ReaderState, ReadingOperation, Report, Scan, Selection,
+    ConsumerOperation, LeaseEnd, MemberId, Position, ReaderState, Report, Scan, Selection,
 };
 pub(crate) use work_queue::{Job, SUPPLY};
 
 use super::store::lock;
-use crate::stored::{RangeReader, Sink};
+use crate::message_store::{RangeReader, Sink};
 use crate::types::ClientId;
 
 /// The replicated state of all stream consumers. Clones share the large parts.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Reading {
+pub(super) struct ConsumerState {
     /// Stored separately, so that sessions without a reader use no extra memory.
     readers: RedBlackTreeMapSync<ClientId, Vec<ReaderState>>,
     pub(super) groups: groups::Groups,
 }
 
-impl Reading {
+impl ConsumerState {
     /// `[u32 length][groups]`, and a list of sessions with their readers.
     pub(super) fn write(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         sink.put_part(&self.groups)?;
@@ -66,10 +66,10 @@ impl Reading {
 
 /// The consumer groups of all streams, and the stream readers of durable sessions.
 #[derive(Debug, Default)]
-pub(crate) struct ConsumerStore(Mutex<Reading>);
+pub(crate) struct ConsumerStore(Mutex<ConsumerState>);
 
 impl ConsumerStore {
-    pub(super) fn lock(&self) -> MutexGuard<'_, Reading> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, ConsumerState> {
         lock(&self.0)
     }
 

@@ -94,7 +94,7 @@ pub struct Report {
 /// An operation on readers or groups. Persisted: never change a variant, and only append new ones.
 /// The outcome is `NoFeed` if the stream, group or reader does not exist.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum ReadingOperation<'a> {
+pub enum ConsumerOperation<'a> {
     /// A read barrier: a node that has applied it has applied all earlier commits.
     Look,
     /// Adds a reader to a durable session, or replaces its options.

@@ -1,6 +1,6 @@
 //! Replicated QoS 1 and 2 `$delayed/…` messages, and due messages that await validation. Pure.
 
-pub(super) mod coverage;
+pub(super) mod validated_topics;
 pub(super) mod validation;
 #[cfg(test)]
 mod validation_test;
@@ -11,12 +11,12 @@ use broker_admin_api::PersonRequest;
 use serde::{Deserialize, Serialize};
 
 use super::publish::Due;
-use super::{Applying, DelayForm, DelayLimits, Operation, OperationOutcome, ReplicatedState};
+use super::{Applier, DelayForm, DelayLimits, Operation, OperationOutcome, ReplicatedState};
+use crate::admin_scan::DelayedKey;
 use crate::cluster_state::Feature;
-use crate::person::{has_topic, is_user};
+use crate::personal_data::{has_topic, is_user};
 use crate::router::Message;
-use crate::sorted::Sorted;
-use crate::survey::DelayedKey;
+use crate::sorted_list::Sorted;
 use crate::types::{ClientId, Millis};
 
 /// Maximum bytes awaiting validation. Beyond it, wills are dropped and delayed messages wait.
@@ -30,14 +30,14 @@ const ERASED_AT_ONCE: usize = 2_048;
 
 /// A stored will or delayed message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Held {
+pub(super) struct DelayedEntry {
     /// Under its real topic.
     pub(super) message: Arc<Message>,
     pub(super) client_id: ClientId,
     pub(super) username: Option<Arc<str>>,
 }
 
-impl Held {
+impl DelayedEntry {
     pub(super) fn is_of(&self, person: &PersonRequest) -> bool {
         is_user(person, self.username.as_deref()) || has_topic(person, self.message.topic())
     }
@@ -50,10 +50,10 @@ impl Held {
 /// All delayed messages, ordered by due time and arrival.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Delayed {
-    messages: Sorted<(DelayedKey, Arc<Held>)>,
+    messages: Sorted<(DelayedKey, Arc<DelayedEntry>)>,
     bytes: u64,
     /// By number. A snapshot holds them as delayed messages that are never due.
-    unjudged: Sorted<(u64, Arc<Held>)>,
+    unjudged: Sorted<(u64, Arc<DelayedEntry>)>,
     unjudged_bytes: u64,
     last: u64,
 }
@@ -84,12 +84,12 @@ impl Delayed {
         &self,
         first: DelayedKey,
         count: usize,
-    ) -> Vec<(DelayedKey, Arc<Held>)> {
+    ) -> Vec<(DelayedKey, Arc<DelayedEntry>)> {
         let rest = self.messages.behind(&|(key, _)| *key < first).take(count);
         rest.cloned().collect()
     }
 
-    fn insert(&mut self, at: Millis, number: u64, held: Arc<Held>) {
+    fn insert(&mut self, at: Millis, number: u64, held: Arc<DelayedEntry>) {
         self.last = self.last.max(number);
         if at == Millis::NEVER {
             self.unjudged_bytes += held.unjudged_bytes();
@@ -100,23 +100,23 @@ impl Delayed {
         }
     }
 
-    fn take_due(&mut self, now: Millis) -> Option<Arc<Held>> {
+    fn take_due(&mut self, now: Millis) -> Option<Arc<DelayedEntry>> {
         self.next().filter(|at| *at <= now)?;
         self.take(self.messages.first()?.0)
     }
 
-    fn take(&mut self, key: DelayedKey) -> Option<Arc<Held>> {
+    fn take(&mut self, key: DelayedKey) -> Option<Arc<DelayedEntry>> {
         let held = self.messages.take(&key)?;
         self.bytes -= held.message.bytes() as u64;
         Some(held)
     }
 
-    pub(super) const fn unjudged(&self) -> &Sorted<(u64, Arc<Held>)> {
+    pub(super) const fn unjudged(&self) -> &Sorted<(u64, Arc<DelayedEntry>)> {
         &self.unjudged
     }
 
     /// Returns false if the limit is reached.
-    pub(super) fn add_unjudged(&mut self, held: Held) -> bool {
+    pub(super) fn add_unjudged(&mut self, held: DelayedEntry) -> bool {
         let has_room = self.takes_unjudged();
         if has_room {
             self.insert(Millis::NEVER, self.last + 1, Arc::new(held));
@@ -124,7 +124,7 @@ impl Delayed {
         has_room
     }
 
-    pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<Held>> {
+    pub(super) fn take_unjudged(&mut self, number: u64) -> Option<Arc<DelayedEntry>> {
         let held = self.unjudged.take(&number)?;
         self.unjudged_bytes -= held.unjudged_bytes();
         Some(held)
@@ -136,7 +136,7 @@ impl Delayed {
     }
 
     /// The snapshot entries: due time, number and message.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u64, &Held)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Millis, u64, &DelayedEntry)> {
         let unjudged = self.unjudged.iter().map(|(number, held)| (Millis::NEVER, *number, &**held));
         self.messages.iter().map(|((at, number), held)| (*at, *number, &**held)).chain(unjudged)
     }
@@ -147,7 +147,7 @@ impl Delayed {
     }
 
     /// The opposite of [`Self::iter`].
-    pub(super) fn from_parts(last: u64, parts: Vec<(Millis, u64, Held)>) -> Self {
+    pub(super) fn from_parts(last: u64, parts: Vec<(Millis, u64, DelayedEntry)>) -> Self {
         let mut all = Self { last, ..Self::default() };
         for (at, number, held) in parts {
             all.insert(at, number, Arc::new(held));
@@ -187,7 +187,7 @@ impl ReplicatedState {
     }
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(super) fn delete_delayed(&mut self, key: DelayedKey) -> OperationOutcome {
         self.control.delayed.take(key).map_or(OperationOutcome::Stale, |_| OperationOutcome::Done)
     }
@@ -219,7 +219,7 @@ impl Applying<'_> {
             return OperationOutcome::Full;
         }
         let client_id = ClientId::new(client_id);
-        let held = Arc::new(Held { message, client_id, username: username.map(Arc::from) });
+        let held = Arc::new(DelayedEntry { message, client_id, username: username.map(Arc::from) });
         let (at, number) = (self.now.plus_seconds(seconds), self.control.delayed.last + 1);
         self.control.delayed.insert(at, number, held);
         self.remember_inbound(publisher);
@@ -232,7 +232,7 @@ impl Applying<'_> {
         while count < count_max && self.control.work.total < end {
             let Some(held) = self.control.delayed.take_due(self.now) else { break };
             count += 1;
-            let Held { message, client_id, username } = Arc::unwrap_or_clone(held);
+            let DelayedEntry { message, client_id, username } = Arc::unwrap_or_clone(held);
             if message.expires_at() <= self.now {
                 self.applied.drops.expired += 1;
                 continue;

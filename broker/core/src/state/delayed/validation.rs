@@ -6,16 +6,16 @@
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::Held;
+use super::DelayedEntry;
 use crate::cluster_state::Feature;
 use crate::feed::Stamp;
 use crate::router::Message;
-use crate::state::{Applying, MessageForm, OperationOutcome, ReplicatedState, lock};
+use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState, lock};
 use crate::types::Millis;
 
 /// A will or delayed message that awaits validation.
 #[derive(Debug, Clone)]
-pub struct Unjudged {
+pub struct Unvalidated {
     /// Its increasing ID, for [`Operation::Judged`](crate::state::Operation::Judged).
     pub number: u64,
     /// Origin metadata.
@@ -33,11 +33,11 @@ impl ReplicatedState {
         now: Millis,
         (count_max, bytes_max): (usize, usize),
         waker: &Waker,
-    ) -> Vec<Unjudged> {
+    ) -> Vec<Unvalidated> {
         let (mut control, mut found, mut bytes) = (self.control(), Vec::new(), 0);
         for &(number, ref held) in control.delayed.unjudged().iter().take(count_max) {
             let stamp = Stamp::of(now, held.client_id.as_str(), held.username.as_deref());
-            found.push(Unjudged { number, stamp, message: Arc::clone(&held.message) });
+            found.push(Unvalidated { number, stamp, message: Arc::clone(&held.message) });
             bytes += held.message.bytes();
             if bytes >= bytes_max {
                 break;
@@ -56,7 +56,7 @@ impl ReplicatedState {
     }
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     /// Whether a will or delayed message on this topic needs validation.
     pub(in crate::state) fn needs_verdict(&mut self, topic: &str) -> bool {
         if !self.store.has_feature(Feature::Verdicts) {
@@ -69,7 +69,7 @@ impl Applying<'_> {
         coverage.covers(topic)
     }
 
-    pub(in crate::state) fn await_verdict(&mut self, held: Held) {
+    pub(in crate::state) fn await_verdict(&mut self, held: DelayedEntry) {
         if self.control.delayed.add_unjudged(held) {
             let judge = self.control.judge.take();
             self.control.woken.extend(judge);

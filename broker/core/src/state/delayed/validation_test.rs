@@ -53,7 +53,7 @@ fn delay(machine: &mut Machine, topic: &str) -> OperationOutcome {
     }))
 }
 
-fn waiting(machine: &Machine) -> Vec<Unjudged> {
+fn waiting(machine: &Machine) -> Vec<Unvalidated> {
     machine.store.unjudged(machine.now, (usize::MAX, usize::MAX), Waker::noop())
 }
 
@@ -68,7 +68,7 @@ fn a_will_on_a_topic_of_a_schema_reaches_nobody_before_its_verdict_and_then_once
     assert_eq!(die(&mut machine, "free/a", "free").live.len(), 1);
     machine.restore();
     assert_eq!(machine.payloads("reader"), ["free"]);
-    let [Unjudged { number, stamp, .. }] = &waiting(&machine)[..] else { panic!() };
+    let [Unvalidated { number, stamp, .. }] = &waiting(&machine)[..] else { panic!() };
     assert_eq!(stamp.client_id, "device");
     assert_eq!(machine.store.totals().delayed_messages, 0);
     let result = machine.run(&[passed(*number), passed(*number)]);

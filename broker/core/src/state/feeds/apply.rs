@@ -5,9 +5,9 @@ use std::task::Waker;
 use super::queue::{COMMON_LANE, Feed, Member};
 use super::{FeedFill, FeedOperation, NUMBERS_PER_MILLI, envelope};
 use crate::feed::{FeedSpec, Stamp};
-use crate::state::{Applying, BatchOrigin, MessageForm, OperationOutcome, SessionHolder};
+use crate::state::{Applier, BatchOrigin, MessageForm, OperationOutcome, SessionHolder};
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(in crate::state) fn change_feeds(
         &mut self,
         operation: FeedOperation<'_>,

@@ -5,7 +5,7 @@ use std::task::Waker;
 
 use broker_admin_api::{PersonRequest, PersonStep};
 
-use crate::feed::{FeedPlace, FeedSpec, Queued, Stamp, WhenFull};
+use crate::feed::{FeedPosition, FeedSpec, Queued, Stamp, WhenFull};
 use crate::state::feeds::*;
 use crate::state::testing::{Machine, message, session};
 use crate::state::{MessageForm, Operation, OperationOutcome, SessionBatch};
@@ -78,7 +78,7 @@ fn each_broker_reads_its_own_messages_and_the_first_those_of_a_dead_one() {
     machine.on(2, FeedOperation::Remove { feed: "f", numbers });
     assert!(machine.store.processes().contains(&(NodeId(2), 1)));
     machine.one(Operation::NodeGone { node: NodeId(2), start: 1 });
-    assert_eq!(machine.store.feeds().watch("f", two.0, Waker::noop()), Standing::Gone);
+    assert_eq!(machine.store.feeds().watch("f", two.0, Waker::noop()), MemberRole::Gone);
     let mut again = machine.join(2);
     assert_eq!([machine.read(&mut one), machine.read(&mut again)], ["c", ""]);
 }
@@ -192,7 +192,7 @@ fn an_edit_asks_for_retained_messages_only_for_new_and_unfinished_filters() {
 #[test]
 fn a_window_of_a_stream_is_queued_once_and_its_place_lasts_until_the_feed_gets_filters() {
     let mut machine = Machine::with_feeds(vec![FeedSpec { filters: Vec::new(), ..spec("f") }]);
-    let to = FeedPlace { next: Some((1, 3)), ..FeedPlace::default() };
+    let to = FeedPosition { next: Some((1, 3)), ..FeedPosition::default() };
     let message = message("t/x", "a", QoS::AtMostOnce);
     let stamp = Stamp { id: 7, ..Stamp::of(Millis(1), "pump", None) };
     let messages = vec![(stamp.clone(), MessageForm::of(&message))];

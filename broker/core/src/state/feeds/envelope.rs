@@ -5,9 +5,9 @@
 use std::io;
 
 use crate::feed::{Queued, Stamp};
+use crate::message_store::{MessageLost, StoredMessage};
 use crate::router::Message;
 use crate::state::MessageForm;
-use crate::stored::{MessageLost, StoredMessage};
 
 /// Returns `None` if the stamp cannot be encoded, which never occurs in practice.
 pub(crate) fn seal(stamp: &Stamp, message: MessageForm<'_>) -> Option<Message> {

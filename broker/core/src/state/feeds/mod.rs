@@ -19,7 +19,7 @@ use std::task::Waker;
 
 pub use operation::{FeedFill, FeedOperation};
 pub(crate) use queue::{Feed, Head};
-pub use read::{FeedCursor, Standing};
+pub use read::{FeedCursor, MemberRole};
 
 use super::{MessageForm, lock};
 use crate::feed::{EVENTS_PREFIX, FeedLag, FeedSpec, Stamp};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
-use crate::feed::{FeedPlace, FeedSpec, Stamp};
+use crate::feed::{FeedPosition, FeedSpec, Stamp};
 use crate::state::MessageForm;
 
 /// An operation on feeds. Persisted: never change a variant, and only append new ones. The outcome
@@ -83,9 +83,9 @@ pub enum FeedOperation<'a> {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FeedFill<'a> {
     /// The position that the proposer observed.
-    pub from: Option<FeedPlace>,
+    pub from: Option<FeedPosition>,
     /// The new position.
-    pub to: FeedPlace,
+    pub to: FeedPosition,
     /// Messages between the two that retention has removed. They count as dropped.
     pub missed: u64,
     /// The matching messages. Limits drop none of them: the proposer waits for capacity.

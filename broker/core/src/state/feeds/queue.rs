@@ -8,9 +8,9 @@ use std::task::Waker;
 
 use serde::{Deserialize, Serialize};
 
-use crate::feed::{FeedPlace, FeedSpec, WhenFull};
-use crate::sorted::Sorted;
-use crate::stored::StoredMessage;
+use crate::feed::{FeedPosition, FeedSpec, WhenFull};
+use crate::message_store::StoredMessage;
+use crate::sorted_list::Sorted;
 use crate::types::NodeId;
 
 /// The lane of unassigned messages. No attachment has this ID.
@@ -22,7 +22,7 @@ pub(crate) struct Feed {
     pub(crate) items: Sorted<Item, 512>,
     pub(crate) bytes: u64,
     /// Only a feed without filters has one.
-    pub(crate) place: Option<FeedPlace>,
+    pub(crate) place: Option<FeedPosition>,
 }
 
 /// A feed's metadata. Persisted in snapshots.

@@ -9,10 +9,10 @@ use std::task::Waker;
 use broker_admin_api::{MessagePlace, PersonRequest, PersonStep};
 
 use super::{FeedOperation, FeedStore, envelope};
-use crate::feed::{FeedPlace, Queued};
-use crate::person::{STEP_WORK, has_topic};
+use crate::feed::{FeedPosition, Queued};
+use crate::message_store::{MessageLost, StoredMessage};
+use crate::personal_data::{STEP_WORK, has_topic};
 use crate::state::{Operation, QueueSearch, SHARDS};
-use crate::stored::{MessageLost, StoredMessage};
 
 /// Messages that a member scans before briefly releasing the lock.
 const SCAN_MAX: usize = 4_096;
@@ -22,7 +22,7 @@ const PEEK_BYTES: usize = 4 << 20;
 
 /// A member's role in its feed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum MemberRole {
     /// The first member, which receives all unassigned messages.
     First,
     /// Another member joined earlier.
@@ -68,13 +68,13 @@ impl Chosen {
 impl FeedStore {
     /// A member's role. `waker` is woken once, when it may have changed or a message arrives.
     #[must_use]
-    pub fn watch(&self, name: &str, attachment: u64, waker: &Waker) -> Standing {
+    pub fn watch(&self, name: &str, attachment: u64, waker: &Waker) -> MemberRole {
         let mut state = self.state();
         let members = state.get_mut(name).into_iter().flat_map(|feed| &mut feed.head.members);
         let found = members.enumerate().find(|(_, member)| member.attachment == attachment);
-        let Some((position, member)) = found else { return Standing::Gone };
+        let Some((position, member)) = found else { return MemberRole::Gone };
         member.waker = Some(waker.clone());
-        if position == 0 { Standing::First } else { Standing::Later }
+        if position == 0 { MemberRole::First } else { MemberRole::Later }
     }
 
     /// A member's unread messages, oldest first. It stops at the message that reaches a limit.
@@ -167,7 +167,7 @@ impl FeedStore {
 
     /// The feed's read position in its stream.
     #[must_use]
-    pub fn place(&self, name: &str) -> Option<FeedPlace> {
+    pub fn place(&self, name: &str) -> Option<FeedPosition> {
         self.state().get_mut(name)?.place.clone()
     }
 

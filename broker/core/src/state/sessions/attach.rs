@@ -6,12 +6,10 @@ use broker_policy::realm::may_resume;
 
 use super::record::{SessionRecord, StoredWill};
 use crate::session::SubscriptionState;
-use crate::state::{
-    Applying, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef,
-};
+use crate::state::{Applier, AttachForm, BatchOrigin, OperationOutcome, SessionHolder, SessionRef};
 use crate::types::{Claim, ClientId, Millis};
 
-impl Applying<'_> {
+impl Applier<'_> {
     /// The session's newest claim including this one; `None` if the stored claim is newer. A
     /// proposal without a claim counts as new.
     pub(in crate::state) fn newest_claim(

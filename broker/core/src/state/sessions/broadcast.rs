@@ -9,19 +9,19 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::index::Holding;
+use super::bulk_cleanup::Cursor;
+use super::index::IndexEntry;
 use super::is_indexed;
 use super::record::SessionRecord;
 use super::shard::{Incoming, KeepCount, entry, terms};
-use super::sweep::Cursor;
 use crate::cluster_state::Feature;
 use crate::codec::packet::SubscriptionOptions;
+use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::DeliveryState;
-use crate::sorted::Sorted;
-use crate::state::work::{LOOK, MESSAGE, copy_of};
-use crate::state::{Applying, SHARDS, SessionKey, shard_of};
-use crate::stored::StoredMessage;
+use crate::sorted_list::Sorted;
+use crate::state::work_budget::{LOOK, MESSAGE, copy_of};
+use crate::state::{Applier, SHARDS, SessionKey, shard_of};
 use crate::topic::matches;
 use crate::types::{ClientId, SubscriptionId};
 
@@ -100,7 +100,7 @@ impl Broadcasts {
     }
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     /// The largest fan-out that the next message may have without batching.
     pub(in crate::state) fn receivers_max(&self) -> u64 {
         if !self.store.has_feature(Feature::Broadcasts) {
@@ -159,11 +159,11 @@ impl Applying<'_> {
     }
 
     /// Delivers all pending broadcasts to the sessions of these subscriptions.
-    pub(in crate::state) fn catch_up_all(&mut self, holdings: &[Holding]) {
+    pub(in crate::state) fn catch_up_all(&mut self, holdings: &[IndexEntry]) {
         if self.control.broadcasts.is_empty() {
             return;
         }
-        let key = |&Holding { place, .. }: &Holding| {
+        let key = |&IndexEntry { place, .. }: &IndexEntry| {
             Some(
                 self.store
                     .sessions

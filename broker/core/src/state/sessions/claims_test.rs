@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::message_store::{FileRange, Sink, Source};
 use crate::state::testing::*;
 use crate::state::*;
-use crate::stored::{FileRange, Sink, Source};
 use crate::types::Claim;
 use crate::types::QoS::AtLeastOnce;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::message_store::StoredMessage;
 use crate::session::Since;
-use crate::stored::StoredMessage;
 use crate::types::{QoS, SubscriptionId};
 
 /// A message's delivery state.

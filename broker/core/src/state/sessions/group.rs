@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::codec::packet::SubscriptionOptions;
-use crate::sorted::Sorted;
+use crate::sorted_list::Sorted;
 use crate::state::{Pick, SessionKey};
 use crate::types::{NodeId, SubscriptionId};
 

@@ -9,7 +9,7 @@ use super::table::{Slot, Table};
 use super::{is_indexed, is_membership};
 use crate::codec::packet::SubscriptionOptions;
 use crate::session::SubscriptionState;
-use crate::sorted::Sorted;
+use crate::sorted_list::Sorted;
 use crate::state::{SHARDS, SessionKey};
 use crate::topic::{FilterTrie, TopicFilter};
 use crate::types::{NodeId, SubscriptionId};
@@ -74,7 +74,7 @@ impl Place {
 
 /// A subscription's entry in the filter trie.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::state) struct Holding {
+pub(in crate::state) struct IndexEntry {
     pub(in crate::state) place: Place,
     pub(in crate::state) options: SubscriptionOptions,
     pub(in crate::state) id: Option<SubscriptionId>,
@@ -83,23 +83,23 @@ pub(in crate::state) struct Holding {
 /// The Subscriptions of one filter.
 #[derive(Debug)]
 enum Holders {
-    One(Holding),
-    Many(Box<Crowd>),
+    One(IndexEntry),
+    Many(Box<SubscriberList>),
 }
 
 #[derive(Debug)]
-struct Crowd {
+struct SubscriberList {
     /// The filter string, shared by the session records.
     filter: Arc<str>,
     /// By shard and Client Identifier, which is the same order on every broker.
-    holdings: Sorted<Holding>,
+    holdings: Sorted<IndexEntry>,
     counts: [u32; SHARDS],
     /// The shards whose count is above zero, as bits.
     shards: u16,
 }
 
-impl Crowd {
-    fn of(filter: &Arc<str>, first: Holding) -> Self {
+impl SubscriberList {
+    fn of(filter: &Arc<str>, first: IndexEntry) -> Self {
         let (holdings, counts, shards) = Default::default();
         let mut crowd = Self { filter: Arc::clone(filter), holdings, counts, shards };
         crowd.insert(first, |_| Ordering::Less);
@@ -107,7 +107,7 @@ impl Crowd {
     }
 
     /// True if it is the first of its shard.
-    fn insert(&mut self, holding: Holding, order: impl Fn(&Holding) -> Ordering) -> bool {
+    fn insert(&mut self, holding: IndexEntry, order: impl Fn(&IndexEntry) -> Ordering) -> bool {
         let shard = holding.place.shard();
         self.holdings.insert(holding, order);
         self.counts[shard] += 1;
@@ -162,12 +162,12 @@ impl Index {
         } else if !is_indexed(subscription) {
             return false;
         }
-        let holding = Holding { place, options, id };
+        let holding = IndexEntry { place, options, id };
         let holders = self.filters.get_or_insert_with(filter, || Holders::One(holding));
         if let Holders::One(first) = *holders
             && first.place != place
         {
-            *holders = Holders::Many(Box::new(Crowd::of(filter, first)));
+            *holders = Holders::Many(Box::new(SubscriberList::of(filter, first)));
         }
         let Holders::Many(crowd) = holders else { return true };
         let key = Some(record.client_id.as_str());
@@ -214,7 +214,7 @@ impl Index {
         &self,
         topic: &str,
         count_max: u64,
-        into: &mut Vec<Holding>,
+        into: &mut Vec<IndexEntry>,
     ) -> u64 {
         let (mut count, mut filters) = (0, 0);
         self.filters.for_each_match(topic, |holders| {
@@ -247,7 +247,7 @@ impl Index {
         after: Option<&str>,
         count_max: usize,
     ) -> Vec<Slot> {
-        let is_passed = |it: &Holding| it.place.compare(shard, after, table).is_le();
+        let is_passed = |it: &IndexEntry| it.place.compare(shard, after, table).is_le();
         let (mut slots, mut crowds) = (Vec::new(), Vec::new());
         self.filters.for_each_match(topic, |holders| match holders {
             _ if holders.shards() & 1 << shard == 0 => {}

@@ -141,7 +141,7 @@ impl ListedClient for Listed<'_> {
 #[cfg(test)]
 mod tests {
     use broker_admin_api::ClientQuery;
-    use broker_policy::outside::OutsideUser;
+    use broker_policy::external_user::ExternalUser;
     use broker_policy::{Client, Group, GroupMembership, Record};
 
     use super::*;
@@ -178,7 +178,7 @@ mod tests {
         let group = Group { name: "pumps".into(), ..Group::default() };
         let policy = Policy::from_records([Record::Group(group), Record::Client(client)]).unwrap();
         let groups = vec!["staff".to_owned()];
-        let bob = OutsideUser { source: "ldap".into(), groups, ..OutsideUser::default() };
+        let bob = ExternalUser { source: "ldap".into(), groups, ..ExternalUser::default() };
         let mut machine = Machine::new();
         for (username, expected) in [("ann", "pumps"), (&*bob.stored_name("bob"), "staff")] {
             let form = AttachForm { username: Some(username), ..attach_form("a") };

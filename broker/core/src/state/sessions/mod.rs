@@ -3,30 +3,30 @@
 //! Only the Raft log changes a session's subscriptions, QoS 1 and 2 messages and will. The engine with
 //! the client's connection reads them, and proposes the client's acknowledgements.
 
-pub(super) mod ages;
+pub(super) mod admin_scan;
 mod attach;
+#[cfg(test)]
+mod bounded_work_test;
 pub(super) mod broadcast;
+pub(super) mod bulk_cleanup;
+#[cfg(test)]
+mod bulk_cleanup_test;
 #[cfg(test)]
 mod claims_test;
+pub(super) mod detach;
 pub(super) mod entry;
 pub(super) mod group;
 #[cfg(test)]
 mod groups_test;
 pub(super) mod index;
 pub(super) mod inspect;
-pub(super) mod leave;
 #[cfg(test)]
 mod long_queue_test;
 mod queue;
+pub(super) mod queue_age;
+mod queue_cleanup;
 pub(super) mod record;
-mod remnant;
 pub(super) mod shard;
-#[cfg(test)]
-mod steps_test;
-pub(super) mod survey;
-pub(super) mod sweep;
-#[cfg(test)]
-mod sweep_test;
 pub(super) mod table;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

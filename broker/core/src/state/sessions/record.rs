@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::entry::{Entry, Progress};
 use super::queue::Queue;
+use crate::message_store::StoredMessage;
 use crate::router::Message;
 use crate::session::{ReaderTag, SubscriptionState, Subscriptions};
-use crate::state::{Loss, SessionBatchResult, SessionHolder, SessionLimits};
-use crate::stored::StoredMessage;
+use crate::state::{DropCause, SessionBatchResult, SessionHolder, SessionLimits};
 use crate::types::{Claim, ClientId, Millis, PacketId, QoS, SubscriptionId};
 
 /// A will and its publication parameters.
@@ -204,7 +204,7 @@ impl SessionRecord {
         for seq in gone {
             let message = self.finish(seq).and_then(|entry| entry.message());
             self.dropped_expired = self.dropped_expired.saturating_add(1);
-            applied.note_undelivered(now, self, &message, Loss::Expired);
+            applied.note_undelivered(now, self, &message, DropCause::Expired);
         }
         self.trim();
         self.fresh_until = self.unsent().map(|(_, entry)| fresh_until(entry)).min().unwrap_or(0);

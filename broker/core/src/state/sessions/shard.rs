@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::entry::Entry;
-use super::index::Holding;
+use super::index::IndexEntry;
 use super::record::SessionRecord;
 use super::table::{Slot, Table};
 use crate::codec::packet::SubscriptionOptions;
+use crate::message_store::StoredMessage;
 use crate::session::{ByUser, Since, UserHash};
-use crate::sorted::Sorted;
-use crate::state::{Loss, Ready, SessionBatchResult, SessionKey, SessionLimits};
-use crate::stored::StoredMessage;
+use crate::sorted_list::Sorted;
+use crate::state::{DropCause, Ready, SessionBatchResult, SessionKey, SessionLimits};
 use crate::topic::LevelIndex;
 use crate::types::{Millis, QoS, SubscriptionId};
 
@@ -212,7 +212,7 @@ impl Shard {
     pub(in crate::state) fn publish(
         &mut self,
         incoming: &Incoming<'_>,
-        matched: &[Holding],
+        matched: &[IndexEntry],
         applied: &mut SessionBatchResult,
     ) -> KeepCount {
         let mut kept = KeepCount::default();
@@ -257,7 +257,12 @@ fn keep(
             // Another group member may have capacity.
             if entry.share().is_none() {
                 record.dropped_full = record.dropped_full.saturating_add(1);
-                applied.note_undelivered(incoming.now, record, [incoming.message], Loss::QueueFull);
+                applied.note_undelivered(
+                    incoming.now,
+                    record,
+                    [incoming.message],
+                    DropCause::QueueFull,
+                );
                 if !std::mem::replace(&mut record.is_dropping, true) {
                     applied.drops.dropping.push(record.client_id.clone());
                 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::record::SessionRecord;
 use crate::session::SubscriptionState;
-use crate::sorted::Sorted;
+use crate::sorted_list::Sorted;
 use crate::state::{SHARDS, shard_of};
 
 /// Records per page. The first write after a snapshot copies this many pointers.

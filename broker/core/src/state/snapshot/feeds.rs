@@ -8,8 +8,8 @@
 use std::io;
 
 use super::write::Places;
+use crate::message_store::{Link, RangeReader, Sink, Source};
 use crate::state::feeds::{Feed, FeedsState, Head};
-use crate::stored::{Link, RangeReader, Sink, Source};
 
 pub(super) fn write(state: &FeedsState, sink: &mut Sink<'_>) -> io::Result<()> {
     sink.put_part(&(state.serial, state.site, state.last_number, state.feeds.len() as u64))?;

@@ -1,7 +1,7 @@
 //! Snapshots of the replicated state, and their encoding. Pure.
 //!
 //! Layout, little endian: `[u32 length][control][u64 sessions]`, then per session `[u32 messages]`,
-//! the messages that no earlier session has, in file format (`stored/record.rs`), and `[u32
+//! the messages that no earlier session has, in file format (`message_store/record.rs`), and `[u32
 //! length][session]`, with its claim from feature level 3. Queues refer to messages by global
 //! index. Delayed messages follow: `[u64 last number][u64 messages]`, then per message `[u32
 //! length][message]`. Length-prefixed parts are postcard. Level 5 appends the feeds (`feeds.rs`),
@@ -10,34 +10,34 @@
 //! length][idempotency keys]` before the wills.
 //!
 //! With links, a session has no preceding messages and an empty queue. The actual queue follows it
-//! (`linked.rs`).
+//! (`segment_links.rs`).
 
-mod earlier;
 mod feeds;
-mod form;
-mod linked;
-mod plain;
+mod import_export;
+mod legacy;
 mod read;
+mod segment_links;
+mod session_format;
 mod write;
 
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::consumer_groups::Reading;
-use super::control::Control;
+use super::bookkeeping::Bookkeeping;
+use super::consumer_groups::ConsumerState;
 use super::delayed::Delayed;
 use super::feeds::FeedsState;
 use super::sessions::broadcast::Broadcasts;
+use super::sessions::bulk_cleanup::Cleanups;
 use super::sessions::index::{Index, Place};
 use super::sessions::shard::Shard;
-use super::sessions::sweep::Sweeps;
 use super::sessions::table::Records;
 use super::streams::StreamsState;
 use super::wills::Wills;
 use super::{Garbage, ReplicatedState, SessionTotals};
 
-use form::ControlForm;
-pub use plain::PlainSession;
+pub use import_export::PlainSession;
+use session_format::ControlForm;
 
 /// The replicated state as of one moment: cheap to take, expensive to write.
 #[derive(Debug, Clone, Default)]
@@ -45,24 +45,24 @@ pub struct ReplicatedSnapshot {
     control: ControlForm,
     records: Records,
     delayed: Delayed,
-    keys: super::keys::Keys,
+    keys: super::idempotency::Keys,
     broadcasts: Broadcasts,
-    sweeps: Sweeps,
+    sweeps: Cleanups,
     feeds: FeedsState,
     pub(crate) streams: StreamsState,
-    reading: Reading,
+    reading: ConsumerState,
     wills: Wills,
 }
 
 /// A snapshot with its indexes rebuilt.
 #[derive(Debug)]
 pub(crate) struct PreparedSnapshot {
-    control: Control,
+    control: Bookkeeping,
     shards: Vec<Shard>,
     index: Index,
     feeds: FeedsState,
     streams: StreamsState,
-    reading: Reading,
+    reading: ConsumerState,
     wills: Wills,
 }
 
@@ -102,9 +102,9 @@ impl ReplicatedState {
     pub(crate) fn prepare(&self, snapshot: ReplicatedSnapshot) -> PreparedSnapshot {
         let ControlForm { attachments, proposers, turns } = snapshot.control;
         let ReplicatedSnapshot { delayed, broadcasts, sweeps, keys, .. } = snapshot;
-        let empty = Control::default();
+        let empty = Bookkeeping::default();
         let mut control =
-            Control { attachments, proposers, delayed, broadcasts, sweeps, keys, ..empty };
+            Bookkeeping { attachments, proposers, delayed, broadcasts, sweeps, keys, ..empty };
         let (mut index, mut shards) = (Index::new(self.seed), Vec::new());
         for (number, mut table) in Arc::unwrap_or_clone(snapshot.records.0).into_iter().enumerate()
         {

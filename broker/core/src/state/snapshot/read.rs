@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use bytes::Buf;
 
-use super::form::{ClaimedForm, record_of};
-use super::{Delayed, Reading, Records, ReplicatedSnapshot, StreamsState, Wills};
+use super::session_format::{ClaimedForm, record_of};
+use super::{ConsumerState, Delayed, Records, ReplicatedSnapshot, StreamsState, Wills};
 use crate::cluster_state::Feature;
+use crate::message_store::{RangeReader, Source};
 use crate::state::sessions::record::SessionRecord;
-use crate::stored::{RangeReader, Source};
 
 impl ReplicatedSnapshot {
     /// Reads the output of [`Self::write`] for this feature level, leaving trailing bytes. Returns
@@ -35,7 +35,7 @@ impl ReplicatedSnapshot {
                 false => record_of(reader.take_part()?, &messages)?,
             };
             if source.has_links() {
-                super::linked::read(&mut record, reader, source)?;
+                super::segment_links::read(&mut record, reader, source)?;
             }
             records.push(Arc::new(record));
         }
@@ -65,7 +65,7 @@ impl ReplicatedSnapshot {
         if Feature::Streams.is_in(feature_level) {
             snapshot.streams = StreamsState::read(reader, source)?;
             super::feeds::read_places(&mut snapshot.feeds, reader)?;
-            snapshot.reading = Reading::read(reader)?;
+            snapshot.reading = ConsumerState::read(reader)?;
         }
         Some(snapshot)
     }

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::io;
 
 use super::ReplicatedSnapshot;
-use super::form::{ClaimedForm, form_of};
+use super::session_format::{ClaimedForm, form_of};
 use crate::cluster_state::Feature;
-use crate::stored::{MessageKey, Sink, StoredMessage};
+use crate::message_store::{MessageKey, Sink, StoredMessage};
 
 /// The indexes of messages that may be in several queues.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl ReplicatedSnapshot {
                 false => sink.put_part(&session)?,
             }
             if sink.has_links() {
-                super::linked::write(record, sink)?;
+                super::segment_links::write(record, sink)?;
             }
         }
         self.write_delayed(sink)?;

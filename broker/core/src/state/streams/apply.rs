@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{StreamOperation, StreamSpec};
 use crate::feed::{EVENTS_PREFIX, Stamp};
 use crate::router::Message;
-use crate::state::{Applying, MessageForm, OperationOutcome, ReplicatedState};
+use crate::state::{Applier, MessageForm, OperationOutcome, ReplicatedState};
 
 impl ReplicatedState {
     /// Dry run: the streams that match a client's message, and whether each has capacity.
@@ -18,7 +18,7 @@ impl ReplicatedState {
     }
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(in crate::state) fn change_streams(
         &mut self,
         operation: StreamOperation<'_>,

@@ -281,7 +281,7 @@ fn an_erasure_reaches_a_readers_queued_copies_outside_the_users_topics() {
         past_id: 0,
         position: Position::default(),
     });
-    machine.one(Operation::Reading(ReadingOperation::Open { session, reader, goes_on: false }));
+    machine.one(Operation::Reading(ConsumerOperation::Open { session, reader, goes_on: false }));
     let (ids, _) = read(&machine, 0);
     for at in [0_usize, 2, 40, 60, 62] {
         let (plain, id) =
@@ -291,7 +291,7 @@ fn an_erasure_reaches_a_readers_queued_copies_outside_the_users_topics() {
         packet.properties.user_properties = UserProperties::from_pairs(&pairs);
         let copy = Message::new(&packet, Millis::NEVER).unwrap();
         let messages = vec![(at as u64, MessageForm::of(&copy))];
-        let window = ReadingOperation::Fill { session, text, messages, to: None };
+        let window = ConsumerOperation::Fill { session, text, messages, to: None };
         assert_eq!(machine.one(Operation::Reading(window)), Done);
     }
     // `forget` commits the streams' steps before it searches the queues.

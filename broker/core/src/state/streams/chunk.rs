@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex, Weak};
 use serde::{Deserialize, Serialize};
 
 use super::records::{Records, body_of};
+use crate::message_store::{MessageLost, MessageStore, StoredMessage, is_damage};
 use crate::router::Message;
 use crate::state::store::lock;
-use crate::stored::{MessageLost, MessageStore, StoredMessage, is_damage};
 
 /// A chunk's replicated metadata, also used in snapshots and peer requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

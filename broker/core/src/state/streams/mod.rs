@@ -7,11 +7,11 @@ mod apply;
 #[cfg(test)]
 mod apply_test;
 mod chunk;
-mod damage;
 mod page;
-mod person;
+mod personal_data;
 mod read;
 mod records;
+mod repair;
 mod signal;
 mod snapshot;
 mod spec;
@@ -24,9 +24,9 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Poll, Waker};
 
 pub use chunk::{Body, Chunk, Health};
-pub use damage::AwaitRepair;
 pub use page::{Item, Page, Read};
-pub use person::STREAMS_SHARD;
+pub use personal_data::STREAMS_SHARD;
+pub use repair::AwaitRepair;
 pub use spec::{GroupSpec, GroupStart, StreamOperation, StreamSpec};
 
 use crate::state::store::lock;

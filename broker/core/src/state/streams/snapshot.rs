@@ -12,8 +12,8 @@ use super::chunk::ChunkHead;
 use super::records::Records;
 use super::stream::{Stream, StreamHead};
 use super::{Body, Chunk, Health, StreamsState};
+use crate::message_store::{Link, RangeReader, Sink, Source};
 use crate::router::Message;
-use crate::stored::{Link, RangeReader, Sink, Source};
 
 #[derive(Serialize, Deserialize)]
 enum Place {

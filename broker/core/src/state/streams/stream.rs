@@ -9,10 +9,10 @@ use super::chunk::{Chunk, ChunkHead};
 use super::records::{OpenRecords, Records, body_of};
 use super::{Bounds, StreamSpec, StreamStats};
 use crate::feed::Stamp;
+use crate::message_store::{MessageStore, StoredMessage};
 use crate::router::Message;
 use crate::state::MessageForm;
 use crate::state::feeds::NUMBERS_PER_MILLI;
-use crate::stored::{MessageStore, StoredMessage};
 use crate::types::{Millis, NodeId};
 
 /// Maximum size of a chunk with several messages.

@@ -8,9 +8,9 @@ use super::records::bytes_of;
 use super::stream::{Arrival, Stream, StreamHead};
 use super::{Inner, StreamSpec, StreamStore, StreamsState};
 use crate::feed::Stamp;
+use crate::message_store::MessageStore;
 use crate::state::feeds::FeedStore;
 use crate::state::{Garbage, MessageForm};
-use crate::stored::MessageStore;
 use crate::topic::FilterTrie;
 use crate::types::{Millis, NodeId};
 

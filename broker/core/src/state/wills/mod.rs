@@ -15,16 +15,16 @@ use serde::{Deserialize, Serialize};
 
 use super::publish::DueWill;
 use super::sessions::record::StoredWill;
-use super::work::CHANGE;
+use super::work_budget::CHANGE;
 use super::{
-    Applying, BatchOrigin, Operation, OperationOutcome, Ready, SessionHolder, SessionRef, WillForm,
+    Applier, BatchOrigin, Operation, OperationOutcome, Ready, SessionHolder, SessionRef, WillForm,
     lock,
 };
-use crate::person::is_user;
+use crate::personal_data::is_user;
 use crate::router::Message;
 use crate::types::{Claim, ClientId, NodeId};
 
-use table::Kept;
+use table::WillEntry;
 pub(super) use table::Wills;
 
 /// Bytes of operations at which a batch of [`WillStore::erasures`] ends.
@@ -32,7 +32,7 @@ const ERASURE_BYTES: usize = 32 << 10;
 
 /// Where a node stores its in-memory sessions' wills. Does not affect replicated state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum WillKeeping {
+pub enum WillStorage {
     /// Locally, because the node is stand-alone.
     #[default]
     StandAlone,
@@ -94,18 +94,18 @@ pub enum WillOperation<'a> {
 #[derive(Debug, Default)]
 pub struct WillStore {
     table: Mutex<Wills>,
-    keeping: Mutex<WillKeeping>,
+    keeping: Mutex<WillStorage>,
 }
 
 impl WillStore {
     /// Where this node stores wills.
     #[must_use]
-    pub fn keeping(&self) -> WillKeeping {
+    pub fn keeping(&self) -> WillStorage {
         *lock(&self.keeping)
     }
 
     /// Sets [`Self::keeping`].
-    pub fn set_keeping(&self, keeping: WillKeeping) {
+    pub fn set_keeping(&self, keeping: WillStorage) {
         *lock(&self.keeping) = keeping;
     }
 
@@ -158,7 +158,7 @@ impl WillStore {
     }
 }
 
-impl Applying<'_> {
+impl Applier<'_> {
     pub(super) fn change_wills(&mut self, operation: WillOperation<'_>) -> OperationOutcome {
         match operation {
             WillOperation::Keep(form) => return self.keep_will(form),
@@ -205,7 +205,7 @@ impl Applying<'_> {
         }
         let BatchOrigin { node, start, .. } = self.origin;
         let holder = SessionHolder { node, start, worker };
-        let kept = Kept {
+        let kept = WillEntry {
             claim,
             username: username.map(Arc::from),
             message: Arc::new(will.message.message()),
@@ -230,7 +230,7 @@ impl Applying<'_> {
     ) -> Option<SessionHolder> {
         let (kept, holder) = self.store.wills.lock().remove(client_id, claim)?;
         self.control.work.total += CHANGE;
-        let Kept { username, message, message_expiry_seconds, .. } = kept;
+        let WillEntry { username, message, message_expiry_seconds, .. } = kept;
         if is_published && kept.claim == claim {
             if self.context.policy.admits(username.as_deref(), client_id).is_ok() {
                 let will = StoredWill { message, message_expiry_seconds, delay_seconds: 0 };

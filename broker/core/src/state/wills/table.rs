@@ -8,9 +8,9 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
+use crate::message_store::{RangeReader, Sink};
 use crate::router::Message;
 use crate::state::SessionHolder;
-use crate::stored::{RangeReader, Sink};
 use crate::types::{Claim, ClientId};
 
 /// Memory overhead per will, excluding its message and names.
@@ -27,7 +27,7 @@ pub(super) const STEP_LOOKS_MAX: usize = 10_000;
 
 /// The will of one connection.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Kept {
+pub(super) struct WillEntry {
     pub(super) claim: Claim,
     pub(super) username: Option<Arc<str>>,
     pub(super) message: Arc<Message>,
@@ -38,7 +38,7 @@ pub(super) struct Kept {
     pub(super) has_replaced: bool,
 }
 
-impl Kept {
+impl WillEntry {
     pub(super) fn bytes(&self, client_id: &str) -> u64 {
         let names = client_id.len() + self.username.as_deref().map_or(0, str::len);
         WILL_BYTES + (names + self.message.bytes()) as u64
@@ -56,7 +56,7 @@ struct Owner {
 /// At most one will per client ID. An *orphan* is a will whose owner has failed.
 #[derive(Debug, Clone, Default)]
 pub(in crate::state) struct Wills {
-    kept: RedBlackTreeMapSync<ClientId, Kept>,
+    kept: RedBlackTreeMapSync<ClientId, WillEntry>,
     owners: BTreeMap<u64, Owner>,
     /// The cursor of the orphan scan.
     cursor: Option<ClientId>,
@@ -69,12 +69,12 @@ impl Wills {
         (self.kept.size() as u64, self.bytes)
     }
 
-    pub(super) fn get(&self, client_id: &str) -> Option<(&Kept, SessionHolder)> {
+    pub(super) fn get(&self, client_id: &str) -> Option<(&WillEntry, SessionHolder)> {
         let kept = self.kept.get(client_id)?;
         Some((kept, self.owners.get(&kept.owner)?.holder))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&ClientId, &Kept)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&ClientId, &WillEntry)> {
         self.kept.iter()
     }
 
@@ -86,7 +86,7 @@ impl Wills {
     }
 
     /// Adds the will of a client that has none here.
-    pub(super) fn insert(&mut self, client_id: &str, holder: SessionHolder, kept: Kept) {
+    pub(super) fn insert(&mut self, client_id: &str, holder: SessionHolder, kept: WillEntry) {
         let new = Owner { holder, wills: 0, is_gone: false };
         self.owners.entry(kept.owner).or_insert(new).wills += 1;
         self.bytes += kept.bytes(client_id);
@@ -98,7 +98,7 @@ impl Wills {
         &mut self,
         client_id: &str,
         claim: Claim,
-    ) -> Option<(Kept, SessionHolder)> {
+    ) -> Option<(WillEntry, SessionHolder)> {
         let kept = self.kept.get(client_id).filter(|kept| kept.claim <= claim)?.clone();
         self.kept.remove_mut(client_id);
         self.bytes -= kept.bytes(client_id);
@@ -159,7 +159,7 @@ impl Wills {
         let (owners, cursor, count): (BTreeMap<u64, Owner>, _, u64) = reader.take_part()?;
         let mut wills = Self { cursor, ..Self::default() };
         for _ in 0..count {
-            let (client_id, kept): (String, Kept) = reader.take_part()?;
+            let (client_id, kept): (String, WillEntry) = reader.take_part()?;
             let owner = owners.get(&kept.owner)?;
             wills.owners.entry(kept.owner).or_insert(Owner { wills: 0, ..*owner });
             wills.insert(&client_id, owner.holder, kept);

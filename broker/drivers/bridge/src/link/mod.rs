@@ -1,7 +1,7 @@
 //! Connects to the remote broker, with failover between its addresses.
 
-mod login;
-mod sign;
+mod cloud_auth;
+mod connect_packet;
 mod transport;
 mod websocket;
 
@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use crate::Bridge;
 use crate::profile::Limits;
-use crate::relay::Far;
-use crate::relay::loops::place;
+use crate::relay::RemoteBroker;
+use crate::relay::loop_detection::place;
 
 /// Timeout per address, from DNS lookup to CONNACK.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -26,7 +26,7 @@ const FIRST_ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// An established connection to the remote broker.
 pub(crate) struct Link {
     pub(crate) connection: Connection<Box<dyn Stream>>,
-    pub(crate) far: Far,
+    pub(crate) far: RemoteBroker,
     /// The host and the port.
     pub(crate) address: String,
     /// Time until the credentials must be renewed.
@@ -94,7 +94,8 @@ impl<'a> Dialler<'a> {
         loop {
             let mut connection = Connection::new(transport::open(remote, address).await?, version);
             let lifetime =
-                login::encode(&self.bridge, address.host, is_private, connection.output()).await?;
+                connect_packet::encode(&self.bridge, address.host, is_private, connection.output())
+                    .await?;
             match connection.receive().await.and_then(Frame::packet) {
                 Ok(Packet::ConnAck(ack)) if !ack.reason_code.is_error() => {
                     self.knows_bridges |= is_private;
@@ -122,12 +123,12 @@ impl<'a> Dialler<'a> {
         }
     }
 
-    fn far(&self, ack: &ConnAck<'_>, address: &str, is_private: bool) -> Far {
+    fn far(&self, ack: &ConnAck<'_>, address: &str, is_private: bool) -> RemoteBroker {
         let limits = Limits::new(&self.bridge.spec.remote, &ack.properties);
         let told = ack.properties.user_properties.iter().find(|(name, _)| *name == SITE_PROPERTY);
         let site =
             told.and_then(|(_, site)| u64::from_str_radix(site, 16).ok()).filter(|&site| site != 0);
-        Far {
+        RemoteBroker {
             limits,
             // The same address may resolve to a different broker at another site.
             site: site.unwrap_or_else(|| place(self.bridge.site, address)),

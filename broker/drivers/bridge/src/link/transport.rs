@@ -8,7 +8,7 @@ use broker_remote::{Failure, Stream, client_config_with, optional_secret, secret
 use jiff::Timestamp;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 
-use super::sign::{self, AwsKey};
+use super::cloud_auth::{self, AwsKey};
 use super::websocket::WebSocket;
 
 /// Returns `host:port`. The URL path is omitted because it may contain a token.
@@ -77,5 +77,5 @@ async fn signed_path(aws: &AwsLogin, host: &str) -> Result<String, Failure> {
     let token = optional_secret(aws.session_token.as_ref()).await?;
     let session_token = token.as_ref().map(|token| token.trim()).filter(|token| !token.is_empty());
     let key = AwsKey { id: id.trim(), secret: key.trim(), session_token, region };
-    Ok(sign::aws_path(&key, host, Timestamp::now()))
+    Ok(cloud_auth::aws_path(&key, host, Timestamp::now()))
 }

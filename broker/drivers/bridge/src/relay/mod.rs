@@ -1,9 +1,9 @@
 //! The bridge state machine, which persists across connections. Pure: time is a parameter.
 
-mod arrivals;
-pub(crate) mod loops;
+mod inbound;
+pub(crate) mod loop_detection;
 mod outbox;
-mod renewal;
+mod resync;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
@@ -16,10 +16,10 @@ use broker_core::router::Message;
 use broker_core::types::Millis;
 use mqtt_client::{Ack, AckKind, Error, Frame, Inbox, Packet, PacketId, QoS, ReasonCode, request};
 
-use self::arrivals::{Arrivals, Receipt};
-use self::loops::{Echoes, Rings};
+use self::inbound::{InboundQueue, Receipt};
+use self::loop_detection::{Echoes, LoopDetector};
 use self::outbox::{Outbox, Outgoing};
-use self::renewal::Renewal;
+use self::resync::Resync;
 use self::subscriptions::{Backlog, Subscriptions};
 use self::topics::Mappings;
 use self::translate::plain;
@@ -38,14 +38,14 @@ const ANSWER_MILLISECONDS_MAX: u64 = 120_000;
 const PINGRESP: [u8; 2] = [0xD0, 0];
 
 /// Why a message is not forwarded.
-enum Halt {
+enum NotForwarded {
     /// The destination does not need it.
     Skip,
     /// It becomes a dead letter with this reason.
     Refuse(String),
 }
 
-impl Halt {
+impl NotForwarded {
     fn refuse(reason: impl ToString) -> Self {
         Self::Refuse(reason.to_string())
     }
@@ -53,7 +53,7 @@ impl Halt {
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Broken {
+pub(crate) enum LinkError {
     #[error(transparent)]
     Client(#[from] Error),
     #[error("the remote broker does not respond to pings")]
@@ -64,7 +64,7 @@ pub(crate) enum Broken {
     TakenOver,
 }
 
-impl Broken {
+impl LinkError {
     fn may_be_caused_by_a_message(&self) -> bool {
         use ReasonCode as R;
         match self {
@@ -85,7 +85,7 @@ impl Broken {
 
 /// Properties of the remote broker.
 #[derive(Clone, Copy)]
-pub(crate) struct Far {
+pub(crate) struct RemoteBroker {
     pub(crate) limits: Limits,
     /// Its announced site ID, or one derived from its address.
     pub(crate) site: u64,
@@ -97,7 +97,7 @@ pub(crate) struct Far {
 }
 
 /// Keep-alive state of the current connection.
-struct Pulse {
+struct Liveness {
     ping_at: Millis,
     is_heard: bool,
     answered_at: Millis,
@@ -112,15 +112,15 @@ pub(crate) struct Relay<'a> {
     outgoing: Mappings<'a>,
     incoming: Mappings<'a>,
     /// The remote broker of the current or last connection.
-    far: Far,
-    pulse: Option<Pulse>,
+    far: RemoteBroker,
+    pulse: Option<Liveness>,
     subscriptions: Subscriptions<'a>,
     outbox: Outbox,
-    arrivals: Arrivals,
+    arrivals: InboundQueue,
     inbox: Inbox,
     echoes: Echoes,
-    rings: Rings,
-    pub(crate) renewal: Renewal,
+    rings: LoopDetector,
+    pub(crate) renewal: Resync,
     /// Encoded acknowledgements for the remote broker.
     receipts: Vec<u8>,
     /// IDs of messages that can be removed from the feed.
@@ -142,15 +142,21 @@ impl<'a> Relay<'a> {
             forwarded_state: forwarded_state.filter(|_| bridge.spec.forward_state),
             outgoing,
             incoming: Mappings::incoming(bridge.spec),
-            far: Far { limits, site: 0, is_dunlin: false, session_present: false, echoes: false },
+            far: RemoteBroker {
+                limits,
+                site: 0,
+                is_dunlin: false,
+                session_present: false,
+                echoes: false,
+            },
             pulse: None,
             subscriptions: Subscriptions::default(),
             outbox: Outbox::default(),
-            arrivals: Arrivals::default(),
+            arrivals: InboundQueue::default(),
             inbox: Inbox::default(),
             echoes: Echoes::default(),
-            rings: Rings::default(),
-            renewal: Renewal::default(),
+            rings: LoopDetector::default(),
+            renewal: Resync::default(),
             receipts: Vec::new(),
             settled: Vec::new(),
             is_draining: false,
@@ -176,7 +182,7 @@ impl<'a> Relay<'a> {
         self.counts.error.replace(problem.to_owned()).as_deref() != Some(problem)
     }
 
-    pub(crate) fn connected(&mut self, now: Millis, far: Far) {
+    pub(crate) fn connected(&mut self, now: Millis, far: RemoteBroker) {
         let before = std::mem::replace(&mut self.far, far);
         if !far.session_present || (before.site, before.echoes) != (far.site, far.echoes) {
             self.inbox.clear();
@@ -186,13 +192,14 @@ impl<'a> Relay<'a> {
             self.plan_subscriptions(now);
         }
         let ping_at = now.plus_seconds(far.limits.keep_alive_seconds.into());
-        self.pulse = Some(Pulse { ping_at, is_heard: true, answered_at: now });
+        self.pulse = Some(Liveness { ping_at, is_heard: true, answered_at: now });
         self.counts.connections += 1;
         self.renew(now);
     }
 
-    pub(crate) fn disconnected(&mut self, now: Millis, cause: Option<&Broken>) {
-        let blame = cause.filter(|cause| cause.may_be_caused_by_a_message()).map(Broken::to_string);
+    pub(crate) fn disconnected(&mut self, now: Millis, cause: Option<&LinkError>) {
+        let blame =
+            cause.filter(|cause| cause.may_be_caused_by_a_message()).map(LinkError::to_string);
         self.recall(blame.as_deref());
         self.recall_subscriptions();
         self.arrivals.forget_connection();
@@ -271,7 +278,7 @@ impl<'a> Relay<'a> {
         now: Millis,
         frame: Frame<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), LinkError> {
         if let Some(pulse) = &mut self.pulse {
             pulse.is_heard = true;
         }
@@ -299,7 +306,7 @@ impl<'a> Relay<'a> {
                 return Ok(());
             }
             Ok(Packet::Disconnect(end)) if end.reason_code == ReasonCode::SessionTakenOver => {
-                return Err(Broken::TakenOver);
+                return Err(LinkError::TakenOver);
             }
             Ok(packet) => Ack::from_packet(&packet).ok_or_else(|| Error::unexpected(&packet))?,
             Err(error) => too_large(frame).ok_or(error)?,
@@ -312,7 +319,7 @@ impl<'a> Relay<'a> {
     }
 
     /// Appends all packets that are ready for the remote broker.
-    pub(crate) fn write(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), Broken> {
+    pub(crate) fn write(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), LinkError> {
         self.give_receipts();
         out.append(&mut self.receipts);
         self.keep_alive(now, out)?;
@@ -331,7 +338,7 @@ impl<'a> Relay<'a> {
         Ok(())
     }
 
-    fn keep_alive(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), Broken> {
+    fn keep_alive(&mut self, now: Millis, out: &mut Vec<u8>) -> Result<(), LinkError> {
         let is_deaf = !self.listens();
         let Some(pulse) = &mut self.pulse else { return Ok(()) };
         if is_deaf || (!self.outbox.awaits_answer() && self.subscriptions.are_answered()) {
@@ -341,10 +348,10 @@ impl<'a> Relay<'a> {
             return Ok(());
         }
         if !std::mem::replace(&mut pulse.is_heard, is_deaf) && !is_deaf {
-            return Err(Broken::Silent);
+            return Err(LinkError::Silent);
         }
         if now.since(pulse.answered_at) > ANSWER_MILLISECONDS_MAX {
-            return Err(Broken::Stuck);
+            return Err(LinkError::Stuck);
         }
         pulse.ping_at = now.plus_seconds(self.far.limits.keep_alive_seconds.into());
         out.extend_from_slice(&request::PINGREQ);

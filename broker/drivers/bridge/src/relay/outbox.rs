@@ -3,13 +3,13 @@
 use std::collections::VecDeque;
 
 use broker_core::feed::Queued;
-use broker_core::suspicion::Suspicion;
+use broker_core::poison_message::PoisonDetector;
 use broker_core::types::Millis;
 use mqtt_client::{Ack, AckKind, PacketId, QoS, ReasonCode};
 
-use super::arrivals::Receipt;
-use super::renewal::is_copy;
-use super::{HELD_BYTES_MAX, Halt, OUT, RETRY_MILLISECONDS, Relay};
+use super::inbound::Receipt;
+use super::resync::is_copy;
+use super::{HELD_BYTES_MAX, NotForwarded, OUT, RETRY_MILLISECONDS, Relay};
 use crate::DIRECT;
 use crate::profile::{self, WINDOW_MAX};
 
@@ -35,7 +35,7 @@ pub(super) struct Outgoing {
     is_released: bool,
     /// How often the connection closed while the message was in flight.
     closings: u8,
-    suspicion: Suspicion,
+    suspicion: PoisonDetector,
 }
 
 impl Outgoing {
@@ -48,7 +48,7 @@ impl Outgoing {
             packet_id: None,
             is_released: false,
             closings: 0,
-            suspicion: Suspicion::default(),
+            suspicion: PoisonDetector::default(),
         }
     }
 
@@ -206,7 +206,7 @@ impl Relay<'_> {
             && let Some(mut item) = self.outbox.next(&self.far.limits, out)
         {
             if self.renewal.is_refused(&item.queued) {
-                self.finish(item, Err(Halt::Skip));
+                self.finish(item, Err(NotForwarded::Skip));
                 continue;
             }
             if let Some(id) = item.packet_id.filter(|_| item.is_released) {
@@ -275,7 +275,7 @@ impl Relay<'_> {
             || is_firm && outbox.is_full_of_suspects()
         {
             let reason = format!("the remote broker refused the message: {:?}", ack.reason);
-            return self.finish(item, Err(Halt::Refuse(reason)));
+            return self.finish(item, Err(NotForwarded::Refuse(reason)));
         }
         outbox.refusal = Some(ack.reason);
         if is_firm && item.suspicion.failures() == 1 {
@@ -302,7 +302,7 @@ impl Relay<'_> {
                     let times = item.closings;
                     let reason =
                         format!("the connection closed {times} times on this message: {cause}");
-                    self.finish(item, Err(Halt::Refuse(reason)));
+                    self.finish(item, Err(NotForwarded::Refuse(reason)));
                 }
                 _ => {
                     let is_overtaken = |other: &&Outgoing| {
@@ -323,12 +323,12 @@ impl Relay<'_> {
             if item.is_notification || is_on_trial || !self.is_outdated(&item.queued) {
                 self.outbox.waiting.push_back(item);
             } else {
-                self.finish(item, Err(Halt::Skip));
+                self.finish(item, Err(NotForwarded::Skip));
             }
         }
     }
 
-    fn finish(&mut self, item: Outgoing, outcome: Result<(), Halt>) {
+    fn finish(&mut self, item: Outgoing, outcome: Result<(), NotForwarded>) {
         self.outbox.bytes -= item.queued.message.bytes();
         self.outbox.free_ids.extend(item.packet_id);
         self.outbox.has_stale_ids |= item.packet_id.is_some() && item.qos == QoS::ExactlyOnce;
@@ -342,12 +342,12 @@ impl Relay<'_> {
     }
 
     /// Releases a message from the feed; if rejected, only after its dead letter is stored.
-    pub(super) fn settle(&mut self, queued: Queued, outcome: Result<(), Halt>) {
-        self.renewal.note(&queued, matches!(outcome, Err(Halt::Refuse(_))));
+    pub(super) fn settle(&mut self, queued: Queued, outcome: Result<(), NotForwarded>) {
+        self.renewal.note(&queued, matches!(outcome, Err(NotForwarded::Refuse(_))));
         match outcome {
             Ok(()) => self.counts.sent += 1,
-            Err(Halt::Skip) => self.counts.skipped += 1,
-            Err(Halt::Refuse(reason)) => {
+            Err(NotForwarded::Skip) => self.counts.skipped += 1,
+            Err(NotForwarded::Refuse(reason)) => {
                 let action =
                     if queued.stamp.note.as_deref() == Some(DIRECT) { DIRECT } else { OUT };
                 return self.bury(Receipt::Feed(queued.number), queued, action, reason);

@@ -8,9 +8,9 @@ use broker_core::router::Message;
 use broker_core::topic::{LEVELS_MAX, TopicName};
 use broker_core::types::{Millis, PacketId, QoS};
 
-use super::loops::{self, Passage, place};
+use super::loop_detection::{self, Crossing, place};
 use super::outbox::Outgoing;
-use super::{Halt, Relay};
+use super::{NotForwarded, Relay};
 use crate::{DIRECT, profile};
 
 /// A message without properties.
@@ -19,10 +19,11 @@ pub(crate) fn plain<'a>(topic: &'a str, payload: &'a [u8], qos: QoS, retain: boo
     Publish { dup: false, qos, retain, topic, packet_id, properties, payload }
 }
 
-fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, Halt> {
-    let mut publish = message.publish().ok_or_else(|| Halt::refuse("the message is corrupt"))?;
+fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, NotForwarded> {
+    let mut publish =
+        message.publish().ok_or_else(|| NotForwarded::refuse("the message is corrupt"))?;
     if message.expires_at() < now {
-        return Err(Halt::Skip);
+        return Err(NotForwarded::Skip);
     }
     if message.expires_at() != Millis::NEVER {
         let seconds = message.expires_at().since(now).div_ceil(1000).max(1);
@@ -31,26 +32,30 @@ fn unpack(now: Millis, message: &Message) -> Result<Publish<'_>, Halt> {
     Ok(publish)
 }
 
-fn check_topic(topic: &str) -> Result<(), Halt> {
-    let invalid = |error| Halt::Refuse(format!("the mapped topic is invalid: {error}"));
+fn check_topic(topic: &str) -> Result<(), NotForwarded> {
+    let invalid = |error| NotForwarded::Refuse(format!("the mapped topic is invalid: {error}"));
     TopicName::parse(topic, LEVELS_MAX).map(drop).map_err(invalid)
 }
 
 impl Relay<'_> {
     /// The remote topic and the QoS of a message from the feed.
-    pub(super) fn route(&mut self, now: Millis, queued: &Queued) -> Result<(String, QoS), Halt> {
+    pub(super) fn route(
+        &mut self,
+        now: Millis,
+        queued: &Queued,
+    ) -> Result<(String, QoS), NotForwarded> {
         let (publish, stamp) = (unpack(now, &queued.message)?, &queued.stamp);
         if self.is_outdated(queued) {
-            return Err(Halt::Skip);
+            return Err(NotForwarded::Skip);
         }
         if stamp.note.as_deref() == Some(DIRECT) {
             return Ok((publish.topic.to_owned(), publish.qos));
         }
         let mapped = self.outgoing.map(publish.topic);
         let (topic, qos) =
-            mapped.ok_or_else(|| Halt::refuse("the bridge no longer maps this topic"))?;
+            mapped.ok_or_else(|| NotForwarded::refuse("the bridge no longer maps this topic"))?;
         if !self.far.limits.version.is_v5() && stamp.note.is_none() {
-            let passage = if stamp.from_bridge { Passage::Through } else { Passage::Original };
+            let passage = if stamp.from_bridge { Crossing::Through } else { Crossing::Original };
             self.rings.pass(now, &publish, passage)?;
         }
         Ok((topic, self.far.limits.qos(qos).min(publish.qos)))
@@ -63,7 +68,7 @@ impl Relay<'_> {
         item: &Outgoing,
         packet_id: Option<PacketId>,
         out: &mut Vec<u8>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), NotForwarded> {
         let (limits, topic) = (self.far.limits, item.topic.as_str());
         let original = unpack(now, &item.queued.message)?;
         let mut path = None;
@@ -72,13 +77,16 @@ impl Relay<'_> {
         if has_place && (limits.version.is_v5() || !original.properties.user_properties.is_empty())
         {
             let here = place(self.bridge.site, original.topic);
-            path = Some(loops::cross(&original, here, place(self.far.site, topic))?);
+            path = Some(loop_detection::cross(&original, here, place(self.far.site, topic))?);
         }
         let stamp = &item.queued.stamp;
         if stamp.hops > 0 && !stamp.from_bridge && !item.is_notification {
-            path = Some(loops::with_hops(original.payload, path, stamp.hops));
+            path = Some(loop_detection::with_hops(original.payload, path, stamp.hops));
         }
-        let pairs = loops::with_path(&original, path.as_deref().filter(|_| limits.version.is_v5()));
+        let pairs = loop_detection::with_path(
+            &original,
+            path.as_deref().filter(|_| limits.version.is_v5()),
+        );
         let azure_topic;
         let mut publish = Publish { topic, packet_id, qos: item.qos, ..original };
         publish.dup = item.packet_id.is_some() && packet_id.is_some();
@@ -87,9 +95,10 @@ impl Relay<'_> {
         match self.bridge.spec.remote.profile {
             BridgeProfile::Generic => {}
             BridgeProfile::AwsIotCore => {
-                profile::check_for_aws(topic, publish.payload).map_err(Halt::Refuse)?;
+                profile::check_for_aws(topic, publish.payload).map_err(NotForwarded::Refuse)?;
                 if limits.version.is_v5() {
-                    profile::check_properties_for_aws(&publish.properties).map_err(Halt::Refuse)?;
+                    profile::check_properties_for_aws(&publish.properties)
+                        .map_err(NotForwarded::Refuse)?;
                 }
             }
             BridgeProfile::AzureIotHub => {
@@ -100,11 +109,11 @@ impl Relay<'_> {
         }
         check_topic(publish.topic)?;
         let start = out.len();
-        publish.encode(limits.version, out).map_err(Halt::refuse)?;
+        publish.encode(limits.version, out).map_err(NotForwarded::refuse)?;
         let (bytes, most) = (out.len() - start, limits.packet_bytes_max);
         if bytes > most {
             out.truncate(start);
-            return Err(Halt::Refuse(format!(
+            return Err(NotForwarded::Refuse(format!(
                 "the packet is {bytes} bytes, but the remote broker's limit is {most}"
             )));
         }
@@ -118,27 +127,31 @@ impl Relay<'_> {
     }
 
     /// Converts a remote message to its local form.
-    pub(super) fn localise(&mut self, now: Millis, message: &Message) -> Result<Message, Halt> {
+    pub(super) fn localise(
+        &mut self,
+        now: Millis,
+        message: &Message,
+    ) -> Result<Message, NotForwarded> {
         let original = unpack(now, message)?;
         // RETAIN marks a stored message here, which is not an echo.
         if self.far.echoes
             && !original.retain
             && self.echoes.take(now, original.topic, original.payload)
         {
-            return Err(Halt::Skip);
+            return Err(NotForwarded::Skip);
         }
-        let (topic, _) = self.incoming.map(original.topic).ok_or(Halt::Skip)?;
+        let (topic, _) = self.incoming.map(original.topic).ok_or(NotForwarded::Skip)?;
         check_topic(&topic)?;
         let mut publish = Publish { topic: &topic, ..original };
         let mut path = None;
         if self.far.limits.version.is_v5() {
             let there = place(self.far.site, original.topic);
-            path = Some(loops::cross(&original, there, place(self.bridge.site, &topic))?);
+            path = Some(loop_detection::cross(&original, there, place(self.bridge.site, &topic))?);
         } else {
-            self.rings.pass(now, &publish, Passage::In)?;
+            self.rings.pass(now, &publish, Crossing::In)?;
         }
-        let pairs = loops::with_path(&original, path.as_deref());
+        let pairs = loop_detection::with_path(&original, path.as_deref());
         publish.properties.user_properties = UserProperties::from_pairs(&pairs);
-        Message::new(&publish, message.expires_at()).map_err(Halt::refuse)
+        Message::new(&publish, message.expires_at()).map_err(NotForwarded::refuse)
     }
 }

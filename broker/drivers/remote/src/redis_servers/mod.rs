@@ -3,8 +3,8 @@
 //! Slot ownership is learnt from redirections, so the Redis user needs no permission to run
 //! `CLUSTER`.
 
-mod blame;
 mod node;
+mod node_faults;
 mod reply;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,12 @@ pub struct RedisServers {
     /// Per node.
     connections_max: Option<u16>,
     timeout: Option<Duration>,
-    map: Mutex<Map>,
+    map: Mutex<Topology>,
 }
 
 /// The known cluster topology, by node address.
 #[derive(Default)]
-struct Map {
+struct Topology {
     pools: BTreeMap<Arc<str>, Arc<Pool<Node>>>,
     slots: BTreeMap<u16, Arc<str>>,
     /// The node that receives commands whose slot owner is unknown.
@@ -43,12 +43,12 @@ struct Map {
 }
 
 /// A node's address, and whether it is still importing the slot.
-type Way = (Arc<str>, bool);
+type Route = (Arc<str>, bool);
 
 /// Drop guard that evicts a cluster node unless it responds, including on cancellation.
-struct Doubt<'a>(Option<(&'a RedisServers, &'a str)>);
+struct EvictionGuard<'a>(Option<(&'a RedisServers, &'a str)>);
 
-impl Drop for Doubt<'_> {
+impl Drop for EvictionGuard<'_> {
     fn drop(&mut self) {
         let Some((servers, address)) = self.0 else { return };
         let mut map = servers.map();
@@ -66,7 +66,7 @@ impl RedisServers {
     pub fn new(config: RedisSink, connections_max: Option<u16>, timeout: Option<Duration>) -> Self {
         // Without a cluster, all commands use the same address.
         let contact = (!config.cluster).then(|| config.address.trim_matches([',', ' ']).into());
-        let map = Mutex::new(Map { contact, ..Map::default() });
+        let map = Mutex::new(Topology { contact, ..Topology::default() });
         Self { config: Arc::new(config), connections_max, timeout, map }
     }
 
@@ -82,7 +82,7 @@ impl RedisServers {
     pub async fn run(&self, commands: &[Cmd], ordered: bool) -> Vec<Result<Value>> {
         let key = |command| if self.config.cluster { key_of(command) } else { &[][..] };
         let mut replies: Vec<Reply> = vec![None; commands.len()];
-        let (mut detours, mut redirections) = (BTreeMap::<&[u8], Way>::new(), 0);
+        let (mut detours, mut redirections) = (BTreeMap::<&[u8], Route>::new(), 0);
         // Each round settles or redirects at least one command.
         while replies.iter().any(Option::is_none) {
             let contact = match redirections {
@@ -98,7 +98,7 @@ impl RedisServers {
                         .collect();
                 }
             };
-            let mut jobs = BTreeMap::<Way, BTreeMap<&[u8], Vec<usize>>>::new();
+            let mut jobs = BTreeMap::<Route, BTreeMap<&[u8], Vec<usize>>>::new();
             for at in (0..commands.len()).filter(|at| replies[*at].is_none()) {
                 let key = key(&commands[at]);
                 let way = detours.get(key).cloned().unwrap_or_else(|| {
@@ -135,7 +135,7 @@ impl RedisServers {
     }
 
     /// Returns the redirection target of a reply, if any.
-    fn follow(&self, reply: &Reply, from: &str) -> Option<Way> {
+    fn follow(&self, reply: &Reply, from: &str) -> Option<Route> {
         let reply = reply.as_ref().filter(|_| self.config.cluster)?.as_ref().ok()?;
         let Redirection { slot, address, is_for_good } = Redirection::of(reply, from)?;
         let address = Arc::<str>::from(address);
@@ -169,7 +169,7 @@ impl RedisServers {
     }
 
     async fn send(&self, address: &Arc<str>, groups: Vec<Group>) -> Result<Vec<Reply>> {
-        let mut doubt = Doubt(self.config.cluster.then_some((self, address)));
+        let mut doubt = EvictionGuard(self.config.cluster.then_some((self, address)));
         let replies = self.send_to(address, groups).await?;
         doubt.0.take();
         Ok(replies)
@@ -187,7 +187,7 @@ impl RedisServers {
         }
     }
 
-    fn map(&self) -> MutexGuard<'_, Map> {
+    fn map(&self) -> MutexGuard<'_, Topology> {
         broker_process::sync::lock(&self.map)
     }
 }

@@ -15,8 +15,8 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::REQUESTS_MAX;
-use super::connection::{Call, Question, Server, failure, misfit, too_old};
-use super::ledger::ClusterId;
+use super::connection::{AnyCall, Call, Server, failure, misfit, too_old};
+use super::idempotence::ClusterId;
 use crate::Result;
 
 /// Metadata is refreshed at this age, to discover new partitions.
@@ -62,7 +62,7 @@ impl Node {
         while let Some(end) = self.pause_ends() {
             sleep_until(end).await;
         }
-        let question: Box<dyn Question> = Box::new(call);
+        let question: Box<dyn AnyCall> = Box::new(call);
         let reply = self.pool.send_within(timeout, &question).await?;
         reply.map(|reply| reply.read::<C>()).transpose()
     }

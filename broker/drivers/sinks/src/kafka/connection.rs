@@ -14,7 +14,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use rsasl::prelude::{Mechname, SASLClient, SASLConfig};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::lengths::Capped;
+use super::length_check::Capped;
 use crate::Result;
 
 const PORT: u16 = 9092;
@@ -50,14 +50,14 @@ calls! {
 }
 
 /// A type-erased [`Call`].
-pub(super) trait Question: Send + Sync {
+pub(super) trait AnyCall: Send + Sync {
     /// The API key, and the latest version that the sink can encode.
     fn kind(&self) -> (ApiKey, i16);
 
     fn write(&self, frame: &mut BytesMut, version: i16) -> Result<()>;
 }
 
-impl<C: Call> Question for C {
+impl<C: Call> AnyCall for C {
     fn kind(&self) -> (ApiKey, i16) {
         (C::KEY, C::VERSIONS.max.min(VERSION_MAX))
     }
@@ -93,7 +93,7 @@ pub(super) struct Connection {
 
 impl Protocol for Server {
     type Connection = Connection;
-    type Request = Box<dyn Question>;
+    type Request = Box<dyn AnyCall>;
     /// `None` if the server does not support this API.
     type Reply = Option<Reply>;
 
@@ -164,7 +164,7 @@ impl Connection {
         self.exchange(&call).await?.ok_or_else(too_old)?.read::<C>()
     }
 
-    async fn exchange(&mut self, question: &dyn Question) -> Result<Option<Reply>> {
+    async fn exchange(&mut self, question: &dyn AnyCall) -> Result<Option<Reply>> {
         let (key, newest) = question.kind();
         let Some(version) = self.versions.get(&(key as i16)).map(|theirs| newest.min(*theirs))
         else {

@@ -2,8 +2,8 @@
 
 mod cluster;
 mod connection;
-mod ledger;
-mod lengths;
+mod idempotence;
+mod length_check;
 mod partition;
 mod producer;
 
@@ -12,14 +12,14 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use broker_config::KafkaSink;
-use broker_pipeline::KafkaRecord;
+use broker_integration_spec::KafkaRecord;
 use broker_redact::Sensitive;
 use broker_remote::Failure;
 use futures::future::{BoxFuture, join_all};
 
-use self::ledger::Key;
+use self::idempotence::Key;
 use self::producer::Producer;
-use crate::{Driver, Item, Outcome, Result, batch};
+use crate::{Driver, Item, Outcome, Result, bisect};
 
 /// This fits Kafka's default of `message.max.bytes`.
 const REQUEST_BYTES_DEFAULT: u32 = 1 << 20;
@@ -34,7 +34,7 @@ pub(crate) struct Kafka {
 }
 
 /// A topic and partition number.
-type Place<'a> = (&'a str, i32);
+type TopicPartition<'a> = (&'a str, i32);
 
 /// A record, and its position in the batch.
 struct Entry<'a> {
@@ -66,9 +66,9 @@ impl Kafka {
     }
 
     /// Writes to one partition with sequential requests.
-    async fn append(&self, place: Place<'_>, entries: &[Entry<'_>]) -> Vec<Outcome> {
+    async fn append(&self, place: TopicPartition<'_>, entries: &[Entry<'_>]) -> Vec<Outcome> {
         let mut bytes = 0;
-        let runs = batch::runs(entries, |last, next| {
+        let runs = bisect::runs(entries, |last, next| {
             bytes += size(last.record);
             let fits = bytes + size(next.record) <= self.request_bytes_max;
             if !fits {
@@ -76,7 +76,7 @@ impl Kafka {
             }
             fits
         });
-        let written = batch::write(runs, |run| async move {
+        let written = bisect::write(runs, |run| async move {
             let entries = &entries[run];
             let outcome = self.producer.write(place, entries).await;
             outcome.or_else(|failure| blame(failure, entries[0].record))

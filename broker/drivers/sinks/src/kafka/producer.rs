@@ -21,8 +21,8 @@ use tokio::time::sleep;
 
 use super::cluster::{Cluster, topic_name};
 use super::connection::{failure, misfit};
-use super::ledger::{ClusterId, Key, Ledger, Pen, Sealed};
-use super::{Entry, Place, REQUESTS_MAX, at_topic, size};
+use super::idempotence::{ClusterId, Key, Ledger, ProducerState, SequencedBatch};
+use super::{Entry, REQUESTS_MAX, TopicPartition, at_topic, size};
 use crate::{Outcome, Result};
 
 const ID_HEADER: &str = "mqtt-id";
@@ -41,14 +41,14 @@ pub(super) struct Producer {
     timeout: Duration,
     permits: Semaphore,
     /// Idle producer IDs, at most one per permit.
-    pens: Mutex<Vec<(ClusterId, Pen)>>,
+    pens: Mutex<Vec<(ClusterId, ProducerState)>>,
     /// When Kafka last refused to assign a producer ID.
     refused_at: Mutex<Option<Instant>>,
     ledger: Mutex<Ledger>,
 }
 
 /// Why an attempt has failed.
-enum Setback {
+enum ProduceError {
     /// A transient error; a prompt retry may succeed.
     Brief(Failure),
     /// Kafka rejected the batch without storing it. The error may quote a record.
@@ -80,28 +80,41 @@ impl Producer {
     }
 
     /// Writes the records that the partition doesn't have yet, all or none.
-    pub(super) async fn write(&self, place: Place<'_>, entries: &[Entry<'_>]) -> Result<Outcome> {
+    pub(super) async fn write(
+        &self,
+        place: TopicPartition<'_>,
+        entries: &[Entry<'_>],
+    ) -> Result<Outcome> {
         let _permit = self.permits.acquire().await?;
         let mut pauses = PAUSES_MILLISECONDS.into_iter();
         loop {
             let failure = match self.attempt(place, entries).await {
                 Ok(()) => return Ok(Outcome::Delivered),
-                Err(Setback::Refused(Code::MessageTooLarge, reason)) => {
+                Err(ProduceError::Refused(Code::MessageTooLarge, reason)) => {
                     return Ok(Outcome::refused(at_topic(&reason, entries[0].record)));
                 }
-                Err(Setback::Refused(Code::RecordListTooLarge | Code::InvalidRecord, reason)) => {
+                Err(ProduceError::Refused(
+                    Code::RecordListTooLarge | Code::InvalidRecord,
+                    reason,
+                )) => {
                     return Ok(Outcome::doubted(at_topic(&reason, entries[0].record), true));
                 }
-                Err(Setback::Refused(code, _)) if is_about_numbers(code) => failure(code, None),
-                Err(Setback::Brief(failure)) => failure,
-                Err(Setback::Refused(code, _)) => return Err(failure(code, None)),
-                Err(Setback::Lasting(failure)) => return Err(failure),
+                Err(ProduceError::Refused(code, _)) if is_about_numbers(code) => {
+                    failure(code, None)
+                }
+                Err(ProduceError::Brief(failure)) => failure,
+                Err(ProduceError::Refused(code, _)) => return Err(failure(code, None)),
+                Err(ProduceError::Lasting(failure)) => return Err(failure),
             };
             sleep(Duration::from_millis(pauses.next().ok_or(failure)?)).await;
         }
     }
 
-    async fn attempt(&self, place: Place<'_>, entries: &[Entry<'_>]) -> Result<(), Setback> {
+    async fn attempt(
+        &self,
+        place: TopicPartition<'_>,
+        entries: &[Entry<'_>],
+    ) -> Result<(), ProduceError> {
         let mut fresh = Vec::new();
         for entry in entries {
             let earlier = lock(&self.ledger).batch_of(entry.key);
@@ -111,7 +124,7 @@ impl Producer {
             };
             match self.transmit(place, &batch).await {
                 // The offending record may not be among these entries.
-                Err(Setback::Refused(..)) => fresh.push(entry),
+                Err(ProduceError::Refused(..)) => fresh.push(entry),
                 outcome => outcome?,
             }
         }
@@ -120,15 +133,15 @@ impl Producer {
         }
         let cluster = self.cluster.id();
         let pen = self.pen(&cluster).await?;
-        let bytes = self.encode(&pen, place, &fresh).map_err(Setback::Lasting)?;
+        let bytes = self.encode(&pen, place, &fresh).map_err(ProduceError::Lasting)?;
         let keys = fresh.iter().map(|entry| entry.key).collect();
-        let batch = Arc::new(Sealed::new(cluster.clone(), place.1, keys, bytes));
+        let batch = Arc::new(SequencedBatch::new(cluster.clone(), place.1, keys, bytes));
         // Track the batch before sending, because the caller may cancel at any time.
         lock(&self.ledger).note(&batch, fresh.iter().map(|entry| size(entry.record)));
         let outcome = self.transmit(place, &batch).await;
         let pen = match outcome {
             Ok(()) => pen.advanced(place, fresh.len()),
-            Err(Setback::Refused(..)) => pen.restarted(),
+            Err(ProduceError::Refused(..)) => pen.restarted(),
             Err(_) => None,
         };
         lock(&self.pens)
@@ -137,7 +150,11 @@ impl Producer {
     }
 
     /// Sends a batch unless Kafka has confirmed it, and notes the answer in the ledger.
-    async fn transmit(&self, place: Place<'_>, batch: &Sealed) -> Result<(), Setback> {
+    async fn transmit(
+        &self,
+        place: TopicPartition<'_>,
+        batch: &SequencedBatch,
+    ) -> Result<(), ProduceError> {
         let Some(bytes) = lock(&batch.bytes).clone() else { return Ok(()) };
         let timeout = self.timeout * (1 << DOUBLINGS_MAX.min(*lock(&batch.timeouts)));
         let started = Instant::now();
@@ -145,7 +162,7 @@ impl Producer {
         *lock(&batch.timeouts) += u32::from(started.elapsed() >= timeout);
         match outcome {
             Ok(()) => *lock(&batch.bytes) = None,
-            Err(Setback::Refused(..)) => batch.keys.iter().for_each(|key| self.forget(*key)),
+            Err(ProduceError::Refused(..)) => batch.keys.iter().for_each(|key| self.forget(*key)),
             Err(_) => self.cluster.forget(place.0),
         }
         outcome
@@ -153,19 +170,19 @@ impl Producer {
 
     async fn produce(
         &self,
-        (topic, number): Place<'_>,
+        (topic, number): TopicPartition<'_>,
         cluster: &ClusterId,
         bytes: Bytes,
         timeout: Duration,
-    ) -> Result<(), Setback> {
-        let leaders = self.cluster.leaders(topic).await.map_err(Setback::Lasting)?;
+    ) -> Result<(), ProduceError> {
+        let leaders = self.cluster.leaders(topic).await.map_err(ProduceError::Lasting)?;
         if *cluster != self.cluster.id() {
             let code = Code::UnknownProducerId;
-            return Err(Setback::Refused(code, failure(code, None).text().into()));
+            return Err(ProduceError::Refused(code, failure(code, None).text().into()));
         }
         let leader = leaders.get(number as usize).cloned().flatten();
         let leader =
-            leader.ok_or_else(|| Setback::Brief(failure(Code::LeaderNotAvailable, None)))?;
+            leader.ok_or_else(|| ProduceError::Brief(failure(Code::LeaderNotAvailable, None)))?;
         let partition =
             PartitionProduceData::default().with_index(number).with_records(Some(bytes));
         let data = TopicProduceData::default().with_name(topic_name(topic));
@@ -173,10 +190,11 @@ impl Producer {
             .with_acks(ALL_REPLICAS)
             .with_timeout_ms(timeout.as_millis() as i32)
             .with_topic_data(vec![data.with_partition_data(vec![partition])]);
-        let answer = leader.ask(timeout, request).await.map_err(Setback::Lasting)?;
+        let answer = leader.ask(timeout, request).await.map_err(ProduceError::Lasting)?;
         leader.throttle(answer.throttle_time_ms);
         let result = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        let result = result.ok_or_else(|| Setback::Lasting(misfit("the partition is missing")))?;
+        let result =
+            result.ok_or_else(|| ProduceError::Lasting(misfit("the partition is missing")))?;
         let code = match Code::try_from_code(result.error_code) {
             None | Some(Code::DuplicateSequenceNumber) => return Ok(()),
             Some(code) => code,
@@ -185,15 +203,15 @@ impl Producer {
         Err(match code {
             // These may come after the leader has stored the batch.
             Code::RequestTimedOut | Code::UnknownServerError | Code::Unknown(_) => {
-                Setback::Lasting(failure)
+                ProduceError::Lasting(failure)
             }
-            _ if code.is_retriable() => Setback::Brief(failure),
-            _ => Setback::Refused(code, Sensitive::new(failure.text(), full.text())),
+            _ if code.is_retriable() => ProduceError::Brief(failure),
+            _ => ProduceError::Refused(code, Sensitive::new(failure.text(), full.text())),
         })
     }
 
-    async fn pen(&self, cluster: &ClusterId) -> Result<Pen, Setback> {
-        let nameless = Pen::new(NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
+    async fn pen(&self, cluster: &ClusterId) -> Result<ProducerState, ProduceError> {
+        let nameless = ProducerState::new(NO_PRODUCER_ID, NO_PRODUCER_EPOCH);
         lock(&self.pens).retain(|(own, _)| own == cluster);
         if let Some((_, pen)) = lock(&self.pens).pop() {
             return Ok(pen);
@@ -204,11 +222,11 @@ impl Producer {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_transaction_timeout_ms(i32::MAX);
-        if let Some(answer) = self.cluster.offer(request).await.map_err(Setback::Lasting)? {
+        if let Some(answer) = self.cluster.offer(request).await.map_err(ProduceError::Lasting)? {
             match Code::try_from_code(answer.error_code) {
-                None => return Ok(Pen::new(answer.producer_id.0, answer.producer_epoch)),
+                None => return Ok(ProducerState::new(answer.producer_id.0, answer.producer_epoch)),
                 Some(code) if code.is_retriable() => {
-                    return Err(Setback::Brief(failure(code, None)));
+                    return Err(ProduceError::Brief(failure(code, None)));
                 }
                 // Before Kafka 2.8, a producer ID requires a separate permission.
                 Some(_) => {}
@@ -218,7 +236,12 @@ impl Producer {
         Ok(nameless)
     }
 
-    fn encode(&self, pen: &Pen, place: Place<'_>, entries: &[&Entry<'_>]) -> Result<Bytes> {
+    fn encode(
+        &self,
+        pen: &ProducerState,
+        place: TopicPartition<'_>,
+        entries: &[&Entry<'_>],
+    ) -> Result<Bytes> {
         let first = if pen.id == NO_PRODUCER_ID { NO_SEQUENCE } else { pen.sequence(place) };
         let timestamp = jiff::Timestamp::now().as_millisecond();
         let record = |(Entry { item, record, .. }, offset): (&Entry<'_>, i32)| {

@@ -15,7 +15,7 @@ use broker_remote::{Failure, Login, Protocol};
 use broker_sql::Value;
 use futures::future::BoxFuture;
 
-use crate::{Driver, Item, Link, Outcome, Result, batch};
+use crate::{Driver, Item, Link, Outcome, Result, bisect};
 
 /// Maximum parameters per statement. The protocols use a 16-bit count.
 const PARAMETERS_MAX: usize = 32_000;
@@ -68,8 +68,8 @@ impl<P: Protocol<Request = Job, Reply = Outcome>> Driver for Sql<P> {
     fn write<'a>(&'a self, items: &'a [Item<'_>], _: bool) -> BoxFuture<'a, Result<Vec<Outcome>>> {
         Box::pin(async move {
             let requests = requests!(items, Sql);
-            let runs = batch::runs(&requests, |a, b| a.statement == b.statement);
-            let written = batch::write(runs, |run| {
+            let runs = bisect::runs(&requests, |a, b| a.statement == b.statement);
+            let written = bisect::write(runs, |run| {
                 let rows = &requests[run];
                 let values = rows.iter().flat_map(|row| &row.parameters).cloned().collect();
                 self.0.send(Job { statement: rows[0].statement.clone(), rows: rows.len(), values })

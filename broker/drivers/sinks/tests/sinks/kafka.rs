@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use broker_config::{KafkaCompression, KafkaSink, SaslMechanism, SinkSpec, TlsMode};
-use broker_pipeline::{KafkaRecord, Request};
+use broker_integration_spec::{KafkaRecord, Request};
 use broker_sinks::{Item, Sink};
 use test_servers::{Kafka, KafkaAdmin, PASSWORD, USER};
 

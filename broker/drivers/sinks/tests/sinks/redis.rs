@@ -1,7 +1,7 @@
 //! Redis sink tests.
 
 use broker_config::{RedisSink, SinkSpec};
-use broker_pipeline::Request;
+use broker_integration_spec::Request;
 use broker_sinks::Sink;
 use futures::FutureExt as _;
 use test_servers::{PASSWORD, Proxy, Redis, RedisCluster, RedisSentinels};

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use broker_config::{Secret, SinkSpec, SqlSink};
-use broker_pipeline::{Request, SqlRequest};
-use broker_sinks::{Doubt, Item, Outcome, Sink};
+use broker_integration_spec::{Request, SqlRequest};
+use broker_sinks::{AmbiguousError, Item, Outcome, Sink};
 use broker_sql::Value;
 use test_servers::{DATABASE, PASSWORD, Server, USER};
 
@@ -38,7 +38,9 @@ pub(crate) async fn expect(sink: &Sink, requests: &[Request], expected: &[&str])
 pub(crate) fn assert_outcomes(outcomes: &[Outcome], expected: &[&str]) {
     for (index, outcome) in outcomes.iter().enumerate() {
         let full = match outcome {
-            Outcome::Refused(reason) | Outcome::Doubted(Doubt { reason, .. }) => reason.reveal(),
+            Outcome::Refused(reason) | Outcome::Doubted(AmbiguousError { reason, .. }) => {
+                reason.reveal()
+            }
             _ => "",
         };
         assert_like((outcome, full), expected[index.min(expected.len() - 1)]);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 
 use broker_config::{HttpMethod, HttpSink, Secret, SinkSpec};
-use broker_pipeline::{HttpRequest, Request};
+use broker_integration_spec::{HttpRequest, Request};
 use broker_sinks::{Item, Sink};
 use test_servers::{Proxy, Web};
 

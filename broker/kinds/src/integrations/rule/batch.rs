@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use broker_admin_api::IntegrationCounts;
 use broker_core::feed::{Publication, Queued};
-use broker_pipeline::{Action, Request};
+use broker_integration_spec::{Action, Request};
 use broker_redact::Sensitive;
 
 use super::replay::{Replay, WHOLE_RULE};
-use crate::integrations::letter::Cause;
+use crate::integrations::dead_letter_format::Cause;
 
 /// A row of a message in a batch.
 #[derive(Debug, Clone, Copy)]

@@ -5,11 +5,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_core::feed::{Accepted, FeedMember as _, Publication};
-use broker_pipeline::Request;
+use broker_core::feed::{FeedMember as _, Publication, PublishOutcome};
+use broker_integration_spec::Request;
 use broker_records::Digest;
 use broker_redact::Sensitive;
-use broker_sinks::{Doubt, Fault, Outcome};
+use broker_sinks::{AmbiguousError, Fault, Outcome};
 use futures::future::join_all;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Running;
 use super::batch::{Batch, Origin, Outputs, Undelivered};
 use super::batch_limit::BatchLimit;
-use super::line::{Evidence, Line, Progress, Turn};
+use super::retry_queue::{Attempt, Progress, RetryQueue, TargetHistory};
 use crate::integrations::thread::BACKOFF;
 
 /// How long an unordered rule probes with later rows between two backoffs.
@@ -35,7 +35,7 @@ const LETTERS_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The state shared by all batches of one action.
 #[derive(Default)]
 pub(super) struct Target {
-    evidence: RefCell<Evidence>,
+    evidence: RefCell<TargetHistory>,
     /// Held while a row is sent as a probe, so that its batch does not send it too.
     scouting: Mutex<()>,
     /// The earliest time of the next probe.
@@ -44,7 +44,7 @@ pub(super) struct Target {
 }
 
 /// The delivery context of one action.
-struct Way<'a, T, S> {
+struct ActionSender<'a, T, S> {
     name: &'a dyn Display,
     target: &'a Target,
     /// Sends rows, and returns one outcome for each.
@@ -86,7 +86,7 @@ impl Running<'_> {
                     && sink.probe(None).await.is_ok()
                 {
                     let reason = fault.to_string().into();
-                    let doubt = Doubt { reason, is_firm: false, is_singled_out: false };
+                    let doubt = AmbiguousError { reason, is_firm: false, is_singled_out: false };
                     return vec![Outcome::Doubted(doubt)];
                 }
                 let limit = &self.targets[at].batch_limit;
@@ -102,7 +102,8 @@ impl Running<'_> {
             };
             let first_row =
                 &|mut batch: Batch| batch.outputs.remove(&at)?.requests.into_iter().next();
-            let way = Way { name: action, target: &self.targets[at], send: write, first_row };
+            let way =
+                ActionSender { name: action, target: &self.targets[at], send: write, first_row };
             return self.retry(&way, outputs.requests).await;
         }
         let full = |publication: &Publication| {
@@ -154,8 +155,11 @@ impl Running<'_> {
         full: impl Fn(&Publication) -> Outcome,
     ) -> Undelivered {
         let send = async |rows: &[(Origin, Publication)]| self.publish(rows, &full).await;
-        self.retry(&Way { name, target: &Target::default(), send, first_row: &|_| None }, rows)
-            .await
+        self.retry(
+            &ActionSender { name, target: &Target::default(), send, first_row: &|_| None },
+            rows,
+        )
+        .await
     }
 
     async fn publish(
@@ -170,11 +174,11 @@ impl Running<'_> {
             Err(error) => return vec![retry(&error.to_string()); rows.len()],
         };
         let outcomes = answers.iter().zip(publications).map(|(answer, publication)| match answer {
-            Accepted::Yes | Accepted::Marked(_) => Outcome::Delivered,
-            Accepted::Refused(reason) => Outcome::Refused(reason.clone()),
-            Accepted::Full => full(publication),
-            Accepted::NoFeed => retry("its queue does not exist yet"),
-            Accepted::Invalid => Outcome::Refused(
+            PublishOutcome::Yes | PublishOutcome::Marked(_) => Outcome::Delivered,
+            PublishOutcome::Refused(reason) => Outcome::Refused(reason.clone()),
+            PublishOutcome::Full => full(publication),
+            PublishOutcome::NoFeed => retry("its queue does not exist yet"),
+            PublishOutcome::Invalid => Outcome::Refused(
                 "the message is too large, or its topic is invalid or reserved".into(),
             ),
         });
@@ -184,13 +188,13 @@ impl Running<'_> {
     /// Sends the rows in order, and retries transient failures until the rule stops.
     async fn retry<T>(
         &self,
-        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
         rows: Vec<(Origin, T)>,
     ) -> Undelivered {
         let (mut problem, mut backoff) = (self.context.health.problem(), BACKOFF);
         let evidence = &way.target.evidence;
         drop(way.target.scouting.lock().await);
-        let mut line = Line::new(rows, &mut evidence.borrow_mut());
+        let mut line = RetryQueue::new(rows, &mut evidence.borrow_mut());
         let mut count_max = self.limits.messages_max;
         let capped = |count| way.target.batch_limit.borrow().cap(count);
         while let Some(turn) = line.turn(capped(count_max)) {
@@ -207,7 +211,7 @@ impl Running<'_> {
                     self.limits.messages_max.min(count_max * 2)
                 }
                 // A slow target would never finish the same rows in time.
-                (Turn::Others(count), time) if !has_settled && time >= self.limits.timeout => {
+                (Attempt::Others(count), time) if !has_settled && time >= self.limits.timeout => {
                     count.div_ceil(2)
                 }
                 _ => count_max,
@@ -238,9 +242,9 @@ impl Running<'_> {
 
     async fn attempt<T>(
         &self,
-        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
-        line: &mut Line<T>,
-        turn: Turn,
+        way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        line: &mut RetryQueue<T>,
+        turn: Attempt,
     ) -> Progress {
         let started = Instant::now();
         let outcomes = (way.send)(line.rows(turn)).await;
@@ -253,8 +257,8 @@ impl Running<'_> {
     /// Returns whether one succeeded. `pause` is the backoff that follows otherwise.
     async fn search<T>(
         &self,
-        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
-        line: &mut Line<T>,
+        way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        line: &mut RetryQueue<T>,
         pause: Duration,
     ) -> bool {
         let is_ordered = self.work.definition.spec.ordered;
@@ -266,7 +270,7 @@ impl Running<'_> {
         loop {
             let end = if line.has_others() {
                 let Progress { has_passed, fault, .. } =
-                    self.attempt(way, line, Turn::Others(1)).await;
+                    self.attempt(way, line, Attempt::Others(1)).await;
                 (has_passed || fault.is_some()).then_some(has_passed)
             } else {
                 self.scout(way).await
@@ -282,10 +286,10 @@ impl Running<'_> {
         }
     }
 
-    /// Probes with the next message that is not yet in a batch. See [`Evidence::scouted`].
+    /// Probes with the next message that is not yet in a batch. See [`TargetHistory::scouted`].
     async fn scout<T>(
         &self,
-        way: &Way<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
+        way: &ActionSender<'_, T, impl AsyncFn(&[(Origin, T)]) -> Vec<Outcome>>,
     ) -> Option<bool> {
         let (evidence, _turn) = (&way.target.evidence, way.target.scouting.lock().await);
         let Ok(schemas) = self.settled_schemas().await else { return Some(false) };

@@ -9,14 +9,14 @@ use broker_core::codec::packet::{Publish, PublishProperties};
 use broker_core::feed::{Publication, Queued, Stamp};
 use broker_core::router::Message;
 use broker_core::types::{Millis, QoS};
-use broker_pipeline::{Action, PublishTemplate, Rule};
+use broker_integration_spec::{Action, PublishTemplate, Rule};
 use broker_redact::Sensitive;
 use broker_schema::Schemas;
-use broker_sql::{Context, Properties, Reading, Row};
+use broker_sql::{Context, Properties, Row, SharedInput};
 
 use super::batch::{Batch, Origin, Outputs};
 use super::replay::Replay;
-use crate::integrations::letter::Letters;
+use crate::integrations::dead_letter_format::DeadLetterWriter;
 use crate::integrations::plan::Key;
 use crate::queues::loop_guard;
 
@@ -26,12 +26,12 @@ const HOPS_MAX: u8 = 8;
 const ROW_OVERHEAD_BYTES: usize = 128;
 
 /// The context in which a rule evaluates a message.
-pub(super) struct Occasion<'a> {
+pub(super) struct EvalContext<'a> {
     /// The name of the broker that received it.
     pub(super) node: &'a str,
     pub(super) now_ns: i64,
     /// `Err`: the reason why it must not be evaluated.
-    pub(super) reading: Result<Arc<Reading>, String>,
+    pub(super) reading: Result<Arc<SharedInput>, String>,
     /// `None` if the SQL uses none.
     pub(super) schemas: Option<&'a Schemas>,
 }
@@ -39,14 +39,14 @@ pub(super) struct Occasion<'a> {
 /// A compiled rule.
 pub(super) struct Evaluator {
     pub(super) rule: Rule,
-    pub(super) letters: Letters,
+    pub(super) letters: DeadLetterWriter,
     /// For the random functions of SQL.
     pub(super) seed: u128,
 }
 
 impl Evaluator {
     /// Adds a message to the batch.
-    pub(super) fn add(&self, batch: &mut Batch, queued: Queued, occasion: Occasion<'_>) {
+    pub(super) fn add(&self, batch: &mut Batch, queued: Queued, occasion: EvalContext<'_>) {
         let origin = Origin::of(batch.messages.len(), &queued);
         let least = batch.bytes + queued.message.bytes();
         let reading = occasion.reading.clone();
@@ -73,8 +73,8 @@ impl Evaluator {
         queued.stamp.note.is_some() || self.rule.query.reads(queued.message.topic())
     }
 
-    fn rows(&self, queued: &Queued, occasion: Occasion<'_>) -> Result<Vec<Row>, Sensitive> {
-        let Occasion { node, now_ns, reading, schemas } = occasion;
+    fn rows(&self, queued: &Queued, occasion: EvalContext<'_>) -> Result<Vec<Row>, Sensitive> {
+        let EvalContext { node, now_ns, reading, schemas } = occasion;
         let Queued { stamp, message, .. } = queued;
         if self.letters.is_own(stamp) {
             return Ok(Vec::new());

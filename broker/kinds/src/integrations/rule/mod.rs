@@ -2,14 +2,14 @@
 
 mod batch;
 mod batch_limit;
+mod crash_marker;
 mod deliver;
 mod evaluate;
-mod fill;
-mod line;
-mod readings;
+mod parse_cache;
 mod replay;
+mod retry_queue;
 mod schemas;
-mod trail;
+mod stream_source;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -21,26 +21,26 @@ use broker_admin_api::IntegrationKind;
 use broker_config::BatchSpec;
 use broker_core::feed::{FeedError, FeedMember as _, Queued};
 use broker_core::types::NodeId;
-use broker_pipeline::Action;
+use broker_integration_spec::Action;
 use broker_schema::Schemas;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::letter::Letters;
+use super::dead_letter_format::DeadLetterWriter;
 use super::plan::RuleDefinition;
 use super::sink::{PROBE_INTERVAL, SinkHandle};
 use super::thread::{BACKOFF, Context, Work};
 use batch::Batch;
 use broker_cluster::feeds::Member;
 use broker_cluster::{Environment as _, Process};
+use crash_marker::{CrashMarker, DEATHS_MAX};
 use deliver::Target;
-use evaluate::{Evaluator, Occasion};
-use fill::Filler;
-use trail::{DEATHS_MAX, Trail};
+use evaluate::{EvalContext, Evaluator};
+use stream_source::Filler;
 
 pub use evaluate::with_sql_message;
-pub(crate) use readings::Readings;
+pub(crate) use parse_cache::ParseCache;
 
 /// Maximum concurrent batches of an unordered rule.
 const BATCHES_MAX: usize = 4;
@@ -65,7 +65,10 @@ impl Work for RuleWork {
         }
         let evaluator = Evaluator {
             rule: self.definition.compile()?,
-            letters: Letters { key: context.health.key.clone(), topic: spec.dead_letter_topic() },
+            letters: DeadLetterWriter {
+                key: context.health.key.clone(),
+                topic: spec.dead_letter_topic(),
+            },
             seed: u128::from_le_bytes(seed),
         };
         let limits = Limits::of(&self.definition);
@@ -77,7 +80,7 @@ impl Work for RuleWork {
                 limits,
                 targets: evaluator.rule.actions.iter().map(|_| Target::default()).collect(),
                 evaluator,
-                trail: Trail::open(&context.site.data_dir, &spec.name),
+                trail: CrashMarker::open(&context.site.data_dir, &spec.name),
                 nodes: RefCell::default(),
                 dispatched_until: Cell::new(0),
             };
@@ -124,7 +127,7 @@ impl Limits {
 
 /// The batch being assembled.
 #[derive(Default)]
-struct Intake {
+struct PendingBatch {
     batch: Batch,
     /// When the batch has lingered long enough; `None` while it is empty.
     due: Option<Instant>,
@@ -141,7 +144,7 @@ struct Running<'a> {
     limits: Limits,
     /// One for each action.
     targets: Vec<Target>,
-    trail: Trail,
+    trail: CrashMarker,
     /// The names of the brokers that messages came from.
     nodes: RefCell<BTreeMap<NodeId, String>>,
     /// The highest message number in any dispatched batch.
@@ -151,7 +154,7 @@ struct Running<'a> {
 impl Running<'_> {
     /// Fills the next batch while the targets work on the ones before it.
     async fn serve(&self) -> Result<(), FeedError> {
-        let (mut intake, mut under_way) = (Intake::default(), FuturesUnordered::new());
+        let (mut intake, mut under_way) = (PendingBatch::default(), FuturesUnordered::new());
         let mut stopped = std::pin::pin!(self.context.stopped());
         loop {
             let has_room = under_way.len() < self.limits.batches_max;
@@ -169,9 +172,9 @@ impl Running<'_> {
     }
 
     /// Returns the batch when it is full or due, but only if `may_leave` is set. Cancel-safe.
-    async fn fill(&self, intake: &mut Intake, may_leave: bool) -> Result<Batch, FeedError> {
+    async fn fill(&self, intake: &mut PendingBatch, may_leave: bool) -> Result<Batch, FeedError> {
         let Limits { messages_max, bytes_max, linger, .. } = self.limits;
-        let Intake { batch, due, unread } = intake;
+        let PendingBatch { batch, due, unread } = intake;
         let mut schemas = None;
         while batch.messages.len() < messages_max && batch.bytes < bytes_max {
             while unread.front().is_some_and(|queued| self.is_for_successor(queued)) {
@@ -222,7 +225,7 @@ impl Running<'_> {
                  the broker more memory, or simplify the rule"
             ))
         };
-        self.evaluator.add(batch, queued, Occasion { node, now_ns, reading, schemas });
+        self.evaluator.add(batch, queued, EvalContext { node, now_ns, reading, schemas });
     }
 
     /// Whether the message belongs to a new `FROM` that another broker has declared first.

@@ -1,7 +1,7 @@
 //! Selects the action and rows to repeat when a dead letter is replayed. Pure.
 
 use broker_core::feed::Stamp;
-use broker_pipeline::Action;
+use broker_integration_spec::Action;
 use serde::{Deserialize, Serialize};
 
 /// The note of a replayed message for which no action has run.

@@ -25,7 +25,7 @@ use crate::raw::is_default;
 /// An `[[authentication]]` entry. Exactly one provider table must be set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub struct RawSource {
+pub struct RawProvider {
     /// The provider's unique name, a DNS label.
     pub name: String,
     /// How long a response is cached, 0 to 86,400; default: 60.
@@ -69,7 +69,7 @@ pub struct RawSource {
 
 /// The validated settings of an identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Source {
+pub struct ProviderConfig {
     /// The provider's unique name, a DNS label.
     pub name: String,
     /// How long a response is cached; zero disables caching.
@@ -91,12 +91,12 @@ pub struct Source {
     /// Whether to try the next provider after a rejection or error.
     pub continue_on_refusal: bool,
     /// The provider type and its settings.
-    pub kind: SourceKind,
+    pub kind: ProviderKind,
 }
 
 /// An identity provider's type, with its settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SourceKind {
+pub enum ProviderKind {
     /// JSON Web Tokens.
     Jwt(JwtSource),
     /// A web service.
@@ -115,7 +115,7 @@ pub enum SourceKind {
     File(FileSource),
 }
 
-impl SourceKind {
+impl ProviderKind {
     /// Returns the name of the provider's TOML table.
     pub fn name(&self) -> &'static str {
         match self {

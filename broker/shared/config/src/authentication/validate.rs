@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use super::{
-    HttpSource, JwtSource, LdapSource, RawSource, RedisSource, Source, SourceKind, SqlSource,
+    HttpSource, JwtSource, LdapSource, ProviderConfig, ProviderKind, RawProvider, RedisSource,
+    SqlSource,
 };
 use crate::listener::{Authentication, Listener};
 use crate::name::is_label;
 use crate::remote::{RemoteTls, scheme_and_host};
-use crate::table::{Checked, EntryError, Mistake, Table};
+use crate::validate_table::{Checked, EntryError, KeyError, Table};
 
 /// Maximum identity providers per broker.
 pub const SOURCES_MAX: usize = 16;
@@ -16,9 +17,9 @@ const DAY_SECONDS: u32 = 86_400;
 const KIND: &str = "authentication";
 
 pub(crate) fn sources(
-    raw: &[RawSource],
+    raw: &[RawProvider],
     listeners: &[Listener],
-) -> Result<Vec<Source>, EntryError> {
+) -> Result<Vec<ProviderConfig>, EntryError> {
     let mut sources = Vec::new();
     for raw in raw {
         sources.push(beside(raw, &sources, listeners).map_err(|error| error.of(KIND, &raw.name))?);
@@ -27,7 +28,11 @@ pub(crate) fn sources(
 }
 
 /// Validates a provider against the preceding providers and the listeners.
-fn beside(raw: &RawSource, earlier: &[Source], listeners: &[Listener]) -> Result<Source, Mistake> {
+fn beside(
+    raw: &RawProvider,
+    earlier: &[ProviderConfig],
+    listeners: &[Listener],
+) -> Result<ProviderConfig, KeyError> {
     let table = Table::default();
     let advice = format!("specify at most {SOURCES_MAX} identity providers");
     table.need(earlier.len() < SOURCES_MAX, "name", &advice)?;
@@ -40,7 +45,7 @@ fn beside(raw: &RawSource, earlier: &[Source], listeners: &[Listener]) -> Result
         let exists = listeners.iter().any(|listener| listener.name == *name);
         table.need(exists, "listeners", &format!("remove {name:?}: no such listener"))?;
     }
-    let source = Source::try_from(raw.clone())?;
+    let source = ProviderConfig::try_from(raw.clone())?;
     let takes_certificates = |it: &Listener| it.allows(Authentication::X509) && it.asks(&source);
     table.need(
         raw.certificates.is_none() || listeners.iter().any(takes_certificates),
@@ -50,10 +55,10 @@ fn beside(raw: &RawSource, earlier: &[Source], listeners: &[Listener]) -> Result
     Ok(source)
 }
 
-impl TryFrom<RawSource> for Source {
-    type Error = Mistake;
+impl TryFrom<RawProvider> for ProviderConfig {
+    type Error = KeyError;
 
-    fn try_from(raw: RawSource) -> Result<Self, Mistake> {
+    fn try_from(raw: RawProvider) -> Result<Self, KeyError> {
         let table = Table::default();
         let advice = "use 1 to 63 lower-case letters, digits and \"-\" between them";
         table.need(is_label(&raw.name), "name", advice)?;
@@ -70,19 +75,19 @@ impl TryFrom<RawSource> for Source {
             "names must be printable and not empty",
         )?;
         let kinds = [
-            raw.jwt.map(SourceKind::Jwt),
-            raw.http.map(SourceKind::Http),
-            raw.postgresql.map(SourceKind::Postgresql),
-            raw.mysql.map(SourceKind::Mysql),
-            raw.redis.map(SourceKind::Redis),
-            raw.ldap.map(SourceKind::Ldap),
-            raw.certificates.map(SourceKind::Certificates),
-            raw.file.map(SourceKind::File),
+            raw.jwt.map(ProviderKind::Jwt),
+            raw.http.map(ProviderKind::Http),
+            raw.postgresql.map(ProviderKind::Postgresql),
+            raw.mysql.map(ProviderKind::Mysql),
+            raw.redis.map(ProviderKind::Redis),
+            raw.ldap.map(ProviderKind::Ldap),
+            raw.certificates.map(ProviderKind::Certificates),
+            raw.file.map(ProviderKind::File),
         ];
         let mut kinds = kinds.into_iter().flatten();
         let (Some(kind), None) = (kinds.next(), kinds.next()) else {
             let advice = "set exactly one of jwt, http, postgresql, mysql, redis, ldap, certificates and file";
-            return Err(Mistake::new("its kind", advice));
+            return Err(KeyError::new("its kind", advice));
         };
         table.inner(kind.name()).kind(&kind)?;
         let cache = raw.cache_seconds.unwrap_or(60);
@@ -118,19 +123,19 @@ impl Table {
         self.tls(tls)
     }
 
-    fn kind(&self, kind: &SourceKind) -> Checked {
+    fn kind(&self, kind: &ProviderKind) -> Checked {
         match kind {
-            SourceKind::Jwt(jwt) => self.jwt(jwt),
-            SourceKind::Http(http) => self.http(http),
-            SourceKind::Postgresql(sql) => self.sql(sql, Some(&sql.query), "$1"),
-            SourceKind::Mysql(sql) => self.sql(sql, Some(&sql.query), "?"),
-            SourceKind::Redis(redis) => self.redis(redis),
-            SourceKind::Ldap(ldap) => self.ldap(ldap),
-            SourceKind::File(file) => {
+            ProviderKind::Jwt(jwt) => self.jwt(jwt),
+            ProviderKind::Http(http) => self.http(http),
+            ProviderKind::Postgresql(sql) => self.sql(sql, Some(&sql.query), "$1"),
+            ProviderKind::Mysql(sql) => self.sql(sql, Some(&sql.query), "?"),
+            ProviderKind::Redis(redis) => self.redis(redis),
+            ProviderKind::Ldap(ldap) => self.ldap(ldap),
+            ProviderKind::File(file) => {
                 self.need(!file.path.as_os_str().is_empty(), "path", "specify the password file")?;
                 file.superuser.iter().try_for_each(|http| self.inner("superuser").http(http))
             }
-            SourceKind::Certificates(ca) => {
+            ProviderKind::Certificates(ca) => {
                 let advice = ca.identity.as_ref().and_then(|it| it.advice(ca.username_from));
                 self.need(advice.is_none(), "identity", advice.unwrap_or_default())?;
                 ca.revocation.check(&self.inner("revocation"), ca.crl_file.is_some())?;

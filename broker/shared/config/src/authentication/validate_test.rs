@@ -3,7 +3,7 @@ use crate::remote::host_and_port;
 
 const SQL: &str = "address = 'db', database = 'd', username = 'u'";
 
-fn raw(text: &str) -> RawSource {
+fn raw(text: &str) -> RawProvider {
     toml::from_str(&format!("name = 'a'\n{}", text.replace("SQL", SQL))).unwrap()
 }
 
@@ -21,8 +21,8 @@ fn short_sources_are_accepted_and_rendered_without_loss() {
         "certificates = {ca_file = '/ca'}",
     ] {
         let raw = raw(text);
-        assert_eq!(toml::from_str::<RawSource>(&toml::to_string(&raw).unwrap()).unwrap(), raw);
-        let source = Source::try_from(raw).unwrap();
+        assert_eq!(toml::from_str::<RawProvider>(&toml::to_string(&raw).unwrap()).unwrap(), raw);
+        let source = ProviderConfig::try_from(raw).unwrap();
         assert_eq!((source.cache.as_secs(), source.refusal_cache.as_secs()), (60, 10));
         assert!(!format!("{source:?}").contains("hunter2"));
     }
@@ -67,7 +67,7 @@ fn a_refusal_names_the_key_and_no_secret() {
 
 #[test]
 fn sources_are_few_and_have_their_own_names() {
-    let named = |n: usize| RawSource { name: format!("s{n}"), ..raw("redis.address = 'r'") };
+    let named = |n: usize| RawProvider { name: format!("s{n}"), ..raw("redis.address = 'r'") };
     let many: Vec<_> = (0..=SOURCES_MAX).map(named).collect();
     assert!(sources(&many[1..], &[]).is_ok());
     assert!(sources(&many, &[]).is_err());

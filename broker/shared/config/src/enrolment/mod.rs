@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub use tokens::{TokenFileError, TokenLine, TokenSecret, token_lines};
 
 use crate::error::ConfigError;
-use crate::path::{KeyPath, Step};
+use crate::key_path::{KeyPath, Step};
 use crate::raw::{RawConfig, is_default};
 use crate::validate::{named, range};
 

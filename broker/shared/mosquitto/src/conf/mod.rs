@@ -9,7 +9,7 @@ mod order;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::fault::{Fault, Faults};
+use crate::error::{ConfError, ConfErrors};
 
 pub use order::include_order;
 
@@ -21,7 +21,7 @@ pub const FILES_MAX: usize = 1_000;
 pub const LINES_MAX: usize = 100_000;
 
 /// File and network look-ups, provided by the caller. Errors are shown after the path.
-pub trait Source {
+pub trait ConfSource {
     /// Reads a file and decodes it with [`decode`](broker_config::text::decode).
     ///
     /// # Errors
@@ -78,16 +78,16 @@ pub struct Line {
 }
 
 /// Reads the main file and its includes. Returns the valid lines and all errors.
-pub fn read(path: &str, source: &mut dyn Source) -> (Vec<Line>, Faults) {
+pub fn read(path: &str, source: &mut dyn ConfSource) -> (Vec<Line>, ConfErrors) {
     let mut reader = Reader { source, lines: Vec::new(), faults: Vec::new(), files: 0 };
     reader.file(path, None);
-    (reader.lines, Faults(reader.faults))
+    (reader.lines, ConfErrors(reader.faults))
 }
 
 struct Reader<'a> {
-    source: &'a mut dyn Source,
+    source: &'a mut dyn ConfSource,
     lines: Vec<Line>,
-    faults: Vec<Fault>,
+    faults: Vec<ConfError>,
     files: usize,
 }
 
@@ -100,7 +100,7 @@ impl Reader<'_> {
             Ok(text) => text,
             Err(reason) => {
                 let (at, path) = (included.cloned(), path.to_owned());
-                return self.faults.push(Fault::Unreadable { at, path, reason });
+                return self.faults.push(ConfError::Unreadable { at, path, reason });
             }
         };
         let file: Arc<str> = path.into();
@@ -109,10 +109,10 @@ impl Reader<'_> {
             let at = Position { file: Arc::clone(&file), line };
             match split(text) {
                 _ if self.lines.len() >= LINES_MAX => {
-                    return self.faults.push(Fault::TooManyLines { at, max: LINES_MAX });
+                    return self.faults.push(ConfError::TooManyLines { at, max: LINES_MAX });
                 }
                 _ if text.len() > LINE_BYTES_MAX => {
-                    self.faults.push(Fault::LineTooLong { at, max: LINE_BYTES_MAX });
+                    self.faults.push(ConfError::LineTooLong { at, max: LINE_BYTES_MAX });
                 }
                 None => {}
                 Some(("include_dir", folder)) => self.include(&at, folder, included.is_some()),
@@ -126,20 +126,22 @@ impl Reader<'_> {
 
     fn include(&mut self, at: &Position, folder: &str, is_included: bool) {
         if is_included {
-            return self.faults.push(Fault::NestedInclude { at: at.clone() });
+            return self.faults.push(ConfError::NestedInclude { at: at.clone() });
         }
         if folder.is_empty() {
-            return self.faults.push(Fault::NoValue { at: at.clone(), name: "include_dir".into() });
+            return self
+                .faults
+                .push(ConfError::NoValue { at: at.clone(), name: "include_dir".into() });
         }
         let names = match self.source.list(folder) {
             Ok(names) => include_order(names),
             Err(reason) => {
                 let (at, path) = (Some(at.clone()), folder.to_owned());
-                return self.faults.push(Fault::Unreadable { at, path, reason });
+                return self.faults.push(ConfError::Unreadable { at, path, reason });
             }
         };
         if self.files + names.len() > FILES_MAX {
-            return self.faults.push(Fault::TooManyFiles { at: at.clone(), max: FILES_MAX });
+            return self.faults.push(ConfError::TooManyFiles { at: at.clone(), max: FILES_MAX });
         }
         for name in names {
             self.file(&format!("{}/{name}", folder.trim_end_matches('/')), Some(at));

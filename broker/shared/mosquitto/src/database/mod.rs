@@ -7,9 +7,9 @@
 
 mod chunk;
 mod message;
-mod plugin;
 mod read;
 mod sqlite;
+mod sqlite_plugin;
 mod write;
 
 use std::collections::BTreeMap;

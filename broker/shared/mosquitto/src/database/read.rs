@@ -13,7 +13,8 @@ use broker_core::types::{ClientId, Millis, PacketId, QoS, SubscriptionId};
 use super::chunk::{Chunk, ClientChunk, DeliveryChunk, Fields};
 use super::message::{message, subscription_ids};
 use super::{
-    BridgeSession, Database, DatabaseError, MAGIC, VERSION, VERSION_MIN, plugin, sqlite, state,
+    BridgeSession, Database, DatabaseError, MAGIC, VERSION, VERSION_MIN, sqlite, sqlite_plugin,
+    state,
 };
 
 /// Reads a `mosquitto.db` or the SQLite plugin's file as of `now`. An empty file is an empty
@@ -29,7 +30,7 @@ pub fn read_database(
 ) -> Result<Database, DatabaseError> {
     let mut reader = Reader { now, bridges, ..Reader::default() };
     if bytes.starts_with(sqlite::MAGIC) {
-        plugin::read(bytes, log, &mut reader)?;
+        sqlite_plugin::read(bytes, log, &mut reader)?;
         return Ok(Database { names_users: true, is_final: log.is_empty(), ..reader.finish() });
     }
     if bytes.is_empty() {

@@ -8,7 +8,7 @@ pub use table::DIRECTIVES;
 
 /// The value type of a directive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shape {
+pub enum ValueType {
     /// `true`, `false`, `1` or `0`. Trailing text is ignored.
     Bool,
     /// An integer in this range. Trailing text is ignored.
@@ -17,7 +17,7 @@ pub enum Shape {
     Text,
     /// One of these words. Trailing text is ignored.
     Word(&'static [&'static str]),
-    /// Like [`Shape::Text`], but repeatable.
+    /// Like [`ValueType::Text`], but repeatable.
     Repeated,
     /// Any value, or none.
     Any,
@@ -40,18 +40,18 @@ pub enum Scope {
 
 /// How Dunlin supports a directive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum Support {
     /// Behaves as in Mosquitto.
     Applied,
     /// Ignored, with no effect that clients or administrators would notice.
     Harmless,
     /// Ignored with a warning.
     Warned(&'static str),
-    /// Like [`Fate::Warned`], except for this value, which matches Dunlin's behaviour.
+    /// Like [`Support::Warned`], except for this value, which matches Dunlin's behaviour.
     WarnedUnless(&'static str, &'static str),
     /// Prevents startup, because ignoring it would weaken security.
     Refused(&'static str),
-    /// Like [`Fate::Refused`], except for this value, which matches Dunlin's behaviour.
+    /// Like [`Support::Refused`], except for this value, which matches Dunlin's behaviour.
     RefusedUnless(&'static str, &'static str),
 }
 
@@ -61,11 +61,11 @@ pub struct Directive {
     /// Its name.
     pub name: &'static str,
     /// The value type.
-    pub shape: Shape,
+    pub shape: ValueType,
     /// The section in which it is valid.
     pub scope: Scope,
     /// The support level.
-    pub fate: Fate,
+    pub fate: Support,
 }
 
 /// Prefixes of plugin options. The plugin defines the rest of the name.

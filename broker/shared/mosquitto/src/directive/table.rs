@@ -1,44 +1,45 @@
 //! The table of all Mosquitto 2.0 and 2.1 directives and Dunlin's `console_*`. Pure data.
 
 use super::Scope::{Bridge, Global, Listener, Plugin, Security};
-use super::Shape::{Any, Bool, Integer, Repeated, Text, Word};
-use super::{Directive, Fate, Scope, Shape};
+use super::ValueType::{Any, Bool, Integer, Repeated, Text, Word};
+use super::{Directive, Scope, Support, ValueType};
 
 const INT: i64 = i32::MAX as i64;
 const U16: i64 = u16::MAX as i64;
 
-const fn applied(name: &'static str, shape: Shape, scope: Scope) -> Directive {
-    Directive { name, shape, scope, fate: Fate::Applied }
+const fn applied(name: &'static str, shape: ValueType, scope: Scope) -> Directive {
+    Directive { name, shape, scope, fate: Support::Applied }
 }
 
-const fn harmless(name: &'static str, shape: Shape, scope: Scope) -> Directive {
-    Directive { name, shape, scope, fate: Fate::Harmless }
+const fn harmless(name: &'static str, shape: ValueType, scope: Scope) -> Directive {
+    Directive { name, shape, scope, fate: Support::Harmless }
 }
 
 const fn warned(
     name: &'static str,
-    shape: Shape,
-    scope: Scope,
-    unless: &'static str,
-    why: &'static str,
-) -> Directive {
-    let fate = if unless.is_empty() { Fate::Warned(why) } else { Fate::WarnedUnless(unless, why) };
-    Directive { name, shape, scope, fate }
-}
-
-const fn refused(
-    name: &'static str,
-    shape: Shape,
+    shape: ValueType,
     scope: Scope,
     unless: &'static str,
     why: &'static str,
 ) -> Directive {
     let fate =
-        if unless.is_empty() { Fate::Refused(why) } else { Fate::RefusedUnless(unless, why) };
+        if unless.is_empty() { Support::Warned(why) } else { Support::WarnedUnless(unless, why) };
     Directive { name, shape, scope, fate }
 }
 
-const fn bridge(name: &'static str, shape: Shape) -> Directive {
+const fn refused(
+    name: &'static str,
+    shape: ValueType,
+    scope: Scope,
+    unless: &'static str,
+    why: &'static str,
+) -> Directive {
+    let fate =
+        if unless.is_empty() { Support::Refused(why) } else { Support::RefusedUnless(unless, why) };
+    Directive { name, shape, scope, fate }
+}
+
+const fn bridge(name: &'static str, shape: ValueType) -> Directive {
     applied(name, shape, Bridge)
 }
 

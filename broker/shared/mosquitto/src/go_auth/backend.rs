@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use broker_config::{
-    GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource, LdapSource, RawSource,
-    RedisLayout, RedisSource, RemoteTls, Secret, Source, SqlSource, TlsMode, TokenFrom,
+    GroupNames, HttpRequest, HttpResponse, HttpSource, JwtSource, LdapSource, ProviderConfig,
+    RawProvider, RedisLayout, RedisSource, RemoteTls, Secret, SqlSource, TlsMode, TokenFrom,
     host_and_port,
 };
 
@@ -36,7 +36,7 @@ impl Checks {
 
 /// The permissions that a backend grants.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rights {
+pub(super) enum Permissions {
     None,
     /// Permissions that its server returns at login, or grants per topic.
     Asked,
@@ -48,9 +48,9 @@ pub(super) enum Rights {
 
 /// A backend other than `files`.
 pub(super) struct Backend {
-    pub(super) source: RawSource,
+    pub(super) source: RawProvider,
     pub(super) checks: Checks,
-    pub(super) rights: Rights,
+    pub(super) rights: Permissions,
 }
 
 #[derive(Clone, Copy)]
@@ -71,8 +71,8 @@ impl Backend {
         let mut checks = Checks::read(options, prefix);
         checks.superuser &= decides_rights;
         checks.acl &= decides_rights;
-        let source = RawSource { name: name.to_owned(), ..RawSource::default() };
-        let mut own = Self { source, checks, rights: Rights::None };
+        let source = RawProvider { name: name.to_owned(), ..RawProvider::default() };
+        let mut own = Self { source, checks, rights: Permissions::None };
         match name {
             "postgres" => {
                 own.source.postgresql = Some(own.sql(options, Database::Postgres, prefix))
@@ -90,7 +90,7 @@ impl Backend {
         if options.faults.len() > faults {
             return None;
         }
-        if let Err(error) = Source::try_from(own.source.clone()) {
+        if let Err(error) = ProviderConfig::try_from(own.source.clone()) {
             let why = format!("{name} has an invalid {error}");
             options.refuse("backends", &why);
             return None;
@@ -101,12 +101,12 @@ impl Backend {
     /// Keeps an authorisation option if the backend is registered for its check.
     fn asked(&mut self, is_registered: bool, text: Option<&str>) -> Option<String> {
         let text = text.filter(|_| is_registered)?;
-        self.rights = Rights::Asked;
+        self.rights = Permissions::Asked;
         Some(text.to_owned())
     }
 
     /// The plugin allows everything if a backend checks topics, but lacks the option for it.
-    fn open_without(&mut self, options: &mut Options<'_>, missing: &str, rights: Rights) {
+    fn open_without(&mut self, options: &mut Options<'_>, missing: &str, rights: Permissions) {
         if self.checks.acl {
             self.rights = rights;
             options.warn_of_open_topics(missing);
@@ -124,7 +124,7 @@ impl Backend {
             ..connection(options, database, prefix)
         };
         if source.acl_query.is_none() {
-            self.open_without(options, &acl, Rights::Open);
+            self.open_without(options, &acl, Permissions::Open);
         }
         source
     }
@@ -140,7 +140,7 @@ impl Backend {
                 (nodes.unwrap_or_else(|| options.required("redis_cluster_addresses")).into(), 0);
         }
         if self.checks.superuser || self.checks.acl {
-            self.rights = Rights::Asked;
+            self.rights = Permissions::Asked;
         }
         RedisSource {
             address,
@@ -207,7 +207,7 @@ impl Backend {
         let superuser = self.asked(self.checks.superuser, options.text("ldap_superuser_filter"));
         let acl_topic_attribute = self.asked(self.checks.acl && group_base.is_some(), topic);
         if topic.is_none() && access.is_none() {
-            self.open_without(options, "ldap_acl_topic_pattern_attribute", Rights::Open);
+            self.open_without(options, "ldap_acl_topic_pattern_attribute", Permissions::Open);
         }
         let has_acls = acl_topic_attribute.is_some();
         LdapSource {
@@ -280,7 +280,7 @@ impl Backend {
             ..connection(options, database, prefix)
         }));
         if acl.is_none() {
-            self.open_without(options, &format!("{own}_aclquery"), Rights::OpenToItsUsers);
+            self.open_without(options, &format!("{own}_aclquery"), Permissions::OpenToItsUsers);
         }
         match database {
             Database::Postgres => source.postgresql = sql,

@@ -9,13 +9,13 @@ pub(crate) mod records;
 
 use std::path::PathBuf;
 
-use broker_config::{FileSource, GoAuthPolicy, PolicyPaths, RawSource};
+use broker_config::{FileSource, GoAuthPolicy, PolicyPaths, RawProvider};
 
-use crate::fault::Fault;
+use crate::error::ConfError;
 use crate::model::{Plugin, Security};
 use crate::policy::EVERYTHING_ROLE;
 use crate::translate::Warning;
-use backend::{Backend, Checks, Rights};
+use backend::{Backend, Checks, Permissions};
 use options::Options;
 
 /// The plugin's default for both of its caches.
@@ -27,11 +27,11 @@ const CACHE_SECONDS_MAX: u32 = 86_400;
 #[derive(Debug, Clone)]
 pub struct GoAuth {
     /// The backends that authenticate users, in query order.
-    pub sources: Vec<RawSource>,
+    pub sources: Vec<RawProvider>,
     /// The password file and the ACL file.
     pub policy: PolicyPaths,
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) faults: Vec<Fault>,
+    pub(crate) faults: Vec<ConfError>,
 }
 
 impl GoAuth {
@@ -50,7 +50,7 @@ impl GoAuth {
             .filter_map(|name| Backend::read(&mut options, name, own_acl.is_none()))
             .collect();
         let files = Files::read(&mut options, &names, &backends, own_acl.is_some());
-        let is_open = files.is_open || backends.iter().any(|own| own.rights == Rights::Open);
+        let is_open = files.is_open || backends.iter().any(|own| own.rights == Permissions::Open);
         let mosquitto_acl = is_open || own_acl.is_some();
         let acl = own_acl.map(|own| own.text.as_str()).or(files.acl.filter(|_| !is_open));
         let policy = PolicyPaths {
@@ -62,7 +62,7 @@ impl GoAuth {
         let has_rights = mosquitto_acl
             || acl.is_some()
             || files.source.is_some()
-            || backends.iter().any(|own| own.checks.user && own.rights != Rights::None);
+            || backends.iter().any(|own| own.checks.user && own.rights != Permissions::None);
         let sources = sources(&mut options, files, backends);
         if options.faults.is_empty() {
             options.warn_of_unread();
@@ -135,19 +135,23 @@ impl<'a> Files<'a> {
     }
 }
 
-fn sources(options: &mut Options<'_>, files: Files<'_>, backends: Vec<Backend>) -> Vec<RawSource> {
+fn sources(
+    options: &mut Options<'_>,
+    files: Files<'_>,
+    backends: Vec<Backend>,
+) -> Vec<RawProvider> {
     let mut sources = Vec::new();
     let asks_service = files.source.is_some();
     if asks_service {
-        sources.push(RawSource {
+        sources.push(RawProvider {
             name: "files".to_owned(),
             file: files.source,
-            ..RawSource::default()
+            ..RawProvider::default()
         });
     }
     for Backend { mut source, checks, rights } in backends {
         if !checks.user {
-            if rights == Rights::Asked && !(asks_service && source.http.is_some()) {
+            if rights == Permissions::Asked && !(asks_service && source.http.is_some()) {
                 let why = "grants no permissions, because it is not registered to check users";
                 options.warn("backends", &format!("{} {why}", source.name));
             }
@@ -155,13 +159,13 @@ fn sources(options: &mut Options<'_>, files: Files<'_>, backends: Vec<Backend>) 
         }
         source
             .groups
-            .extend((rights == Rights::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()));
+            .extend((rights == Permissions::OpenToItsUsers).then(|| EVERYTHING_ROLE.to_owned()));
         sources.push(source);
     }
     // A token must not reach the other backends as a username.
     sources.sort_by_key(|source| source.jwt.is_none());
     let cache_seconds = Some(cache_seconds(options));
-    let complete = |source| RawSource { cache_seconds, continue_on_refusal: true, ..source };
+    let complete = |source| RawProvider { cache_seconds, continue_on_refusal: true, ..source };
     sources.into_iter().map(complete).collect()
 }
 

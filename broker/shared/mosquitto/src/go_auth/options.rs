@@ -6,7 +6,7 @@ use std::str::FromStr;
 use broker_config::SaltEncoding;
 
 use crate::conf::Position;
-use crate::fault::Fault;
+use crate::error::ConfError;
 use crate::model::{Plugin, Setting};
 use crate::translate::Warning;
 
@@ -32,7 +32,7 @@ pub(super) struct Options<'a> {
     plugin: &'a Plugin,
     read: BTreeSet<String>,
     pub(super) warnings: Vec<Warning>,
-    pub(super) faults: Vec<Fault>,
+    pub(super) faults: Vec<ConfError>,
 }
 
 impl<'a> Options<'a> {
@@ -132,7 +132,7 @@ impl<'a> Options<'a> {
 
     pub(super) fn refuse(&mut self, name: &str, why: &str) {
         let (at, name) = (self.place(name), format!("auth_opt_{name}"));
-        self.faults.push(Fault::Refused { at, name, why: why.to_owned() });
+        self.faults.push(ConfError::Refused { at, name, why: why.to_owned() });
     }
 
     pub(super) fn warn_of_unread(&mut self) {

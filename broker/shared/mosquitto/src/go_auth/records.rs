@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use broker_config::{GoAuthPolicy, SaltEncoding};
-use broker_policy::outside::{EVERYONE, group_of_user};
+use broker_policy::external_user::{EVERYONE, group_of_user};
 use broker_policy::record::DefaultAccess;
 use broker_policy::{
     Acl, AclType, Client, Group, PasswordHash, Record, Role, RoleAssignment, Settings, Substitution,
@@ -14,17 +14,17 @@ use broker_policy::{
 
 use crate::acl_file::{Access, AclFile, AclRule, Dialect};
 use crate::conf::Position;
-use crate::fault::Faults;
+use crate::error::ConfErrors;
 use crate::password_file::{ParseHash, read_hashes};
 use crate::policy::{
-    self, EVERYTHING_ROLE, Named, OWN_ROLE, PATTERN_ROLE, PolicyTexts, ReadPolicy,
+    self, EVERYTHING_ROLE, NamedText, OWN_ROLE, PATTERN_ROLE, ParsedPolicy, PolicyTexts,
 };
 use crate::translate::Warning;
 
 /// The role with global deny rules, which the plugin evaluates before per-user rules.
 const DENIALS_ROLE: &str = "mosquitto:denials";
 
-pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ReadPolicy, Faults> {
+pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ParsedPolicy, ConfErrors> {
     let dialect = if how.mosquitto_acl { Dialect::Mosquitto } else { Dialect::GoAuth };
     let acl = texts.acl_file.map(|file| AclFile::read_as(dialect, file.path, file.text));
     let mut acl = acl.transpose()?.unwrap_or_default();
@@ -80,11 +80,11 @@ pub(crate) fn read(texts: &PolicyTexts<'_>, how: GoAuthPolicy) -> Result<ReadPol
         ..Settings::default()
     }));
     policy::check(texts, &records)?;
-    Ok(ReadPolicy { records, warnings: [passwords.warnings, acl.warnings].concat() })
+    Ok(ParsedPolicy { records, warnings: [passwords.warnings, acl.warnings].concat() })
 }
 
 /// The plugin skips the lines of a user that its password file lacks.
-fn drop_unlisted(acl: &mut AclFile, passwords: Named<'_>) {
+fn drop_unlisted(acl: &mut AclFile, passwords: NamedText<'_>) {
     let lines = passwords.text.lines().filter_map(|line| line.split_once(':'));
     let listed: BTreeSet<&str> = lines.map(|(name, _)| name.trim()).collect();
     acl.users.retain(|user, _| {

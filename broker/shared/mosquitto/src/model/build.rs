@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::settings::Setting;
-use super::shape::check;
+use super::value_check::check;
 use super::{Bridge, Listener, MosquittoConfig, PORT_DEFAULT, Plugin};
 use crate::conf::Line;
-use crate::directive::{Directive, Fate, Scope, Shape, find, nearest_name, plugin_option};
-use crate::fault::{Fault, Faults};
+use crate::directive::{Directive, Scope, Support, ValueType, find, nearest_name, plugin_option};
+use crate::error::{ConfError, ConfErrors};
 use crate::translate::Warning;
 
 /// The bind address if no listener is configured.
@@ -31,7 +31,7 @@ const AFTER_LISTENER: [&str; 9] = [
 pub(crate) struct Built {
     pub(crate) config: MosquittoConfig,
     pub(crate) warnings: Vec<Warning>,
-    pub(crate) faults: Faults,
+    pub(crate) faults: ConfErrors,
 }
 
 impl MosquittoConfig {
@@ -67,7 +67,7 @@ struct Builder {
 }
 
 impl Builder {
-    fn fault(&mut self, fault: Fault) {
+    fn fault(&mut self, fault: ConfError) {
         self.built.faults.0.push(fault);
     }
 
@@ -75,7 +75,7 @@ impl Builder {
         let Some(directive) = find(&line.name) else {
             let (at, name) = (line.at.clone(), without_secret(&line.name));
             let nearest = nearest_name(&line.name);
-            return self.fault(Fault::Unknown { at, name, nearest });
+            return self.fault(ConfError::Unknown { at, name, nearest });
         };
         let value = match check(line, directive) {
             Ok(value) => value,
@@ -98,15 +98,15 @@ impl Builder {
     fn accept(&mut self, line: &Line, directive: &Directive, value: &str) -> bool {
         let (at, name) = (line.at.clone(), line.name.clone());
         match directive.fate {
-            Fate::Applied | Fate::Harmless => {}
-            Fate::WarnedUnless(harmless, _) | Fate::RefusedUnless(harmless, _)
+            Support::Applied | Support::Harmless => {}
+            Support::WarnedUnless(harmless, _) | Support::RefusedUnless(harmless, _)
                 if value == harmless => {}
-            Fate::Warned(why) | Fate::WarnedUnless(_, why) => {
+            Support::Warned(why) | Support::WarnedUnless(_, why) => {
                 let message = format!("{name}: {why}");
                 self.built.warnings.push(Warning { at: Some(at), message });
             }
-            Fate::Refused(why) | Fate::RefusedUnless(_, why) => {
-                self.fault(Fault::Refused { at, name, why: why.to_owned() });
+            Support::Refused(why) | Support::RefusedUnless(_, why) => {
+                self.fault(ConfError::Refused { at, name, why: why.to_owned() });
                 return false;
             }
         }
@@ -122,7 +122,7 @@ impl Builder {
         let port = words.next().unwrap_or_default();
         let host = words.next().filter(|host| !host.starts_with('#'));
         let Ok(port) = port.parse::<u16>() else {
-            return self.fault(Fault::Value {
+            return self.fault(ConfError::Value {
                 at: line.at.clone(),
                 name: "listener",
                 value: value.to_owned(),
@@ -130,7 +130,7 @@ impl Builder {
             });
         };
         if port == 0 && host.is_none() {
-            return self.fault(Fault::Value {
+            return self.fault(ConfError::Value {
                 at: line.at.clone(),
                 name: "listener",
                 value: value.to_owned(),
@@ -149,7 +149,7 @@ impl Builder {
         let bridges = &mut self.built.config.bridges;
         if let Some(other) = bridges.iter().find(|bridge| bridge.name == name) {
             let (at, first) = (line.at.clone(), other.at.clone());
-            return self.fault(Fault::Duplicate { at, name: "connection", first });
+            return self.fault(ConfError::Duplicate { at, name: "connection", first });
         }
         let number = bridges.len();
         bridges.push(Bridge { at: line.at.clone(), name, settings: Default::default() });
@@ -164,7 +164,7 @@ impl Builder {
         let number = if directive == "plugin_use" {
             let Some(number) = plugins.iter().position(|p| p.name.as_deref() == Some(first)) else {
                 let (at, needs) = (line.at.clone(), "plugin_load");
-                return self.fault(Fault::Misplaced { at, name: "plugin_use", needs });
+                return self.fault(ConfError::Misplaced { at, name: "plugin_use", needs });
             };
             plugins[number].listeners.push(listener);
             number
@@ -195,7 +195,7 @@ impl Builder {
             self.built.warnings.push(Warning { at, message });
         }
         let misplaced =
-            |needs| Fault::Misplaced { at: line.at.clone(), name: directive.name, needs };
+            |needs| ConfError::Misplaced { at: line.at.clone(), name: directive.name, needs };
         let settings = match directive.scope {
             Scope::Global => &mut config.global,
             Scope::Security if !config.per_listener => &mut config.global,
@@ -220,9 +220,9 @@ impl Builder {
             }
         };
         let first = settings.get(directive.name).map(|first| first.at.clone());
-        if let (Some(first), Shape::Text) = (first, directive.shape) {
+        if let (Some(first), ValueType::Text) = (first, directive.shape) {
             let at = line.at.clone();
-            return self.fault(Fault::Duplicate { at, name: directive.name, first });
+            return self.fault(ConfError::Duplicate { at, name: directive.name, first });
         }
         settings.push(directive.name, setting);
     }

@@ -3,7 +3,7 @@
 mod build;
 mod security;
 mod settings;
-mod shape;
+mod value_check;
 
 use crate::conf::Position;
 

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use broker_config::{
-    BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Direction, Mistake,
+    BridgeAddress, BridgeProfile, BridgeRemote, BridgeSpec, BridgeTopic, Direction, KeyError,
     Notifications, ProtocolVersion, QueueSpec, RemoteTls, Secret, Step, TlsMode, WhenFull,
 };
 
@@ -14,7 +14,7 @@ use super::Translator;
 use super::limits::{PACKET_BYTES_PROTOCOL, QUEUED_MESSAGES_UNLIMITED};
 use crate::conf::Position;
 use crate::database::{BridgeSession, SessionName};
-use crate::fault::Fault;
+use crate::error::ConfError;
 use crate::model::{Bridge, MosquittoConfig, Setting, Settings};
 use broker_config::text::{UNREADABLE, UNREADABLE_ADVICE};
 
@@ -38,13 +38,13 @@ const TEXTS: [&str; 11] = [
 ];
 
 /// The reason why a bridge cannot run.
-enum Unusable {
-    Fault(Fault),
+enum BridgeProblem {
+    Fault(ConfError),
     Suspended(Position, String),
 }
 
-fn suspend(at: &Position, why: &str) -> Unusable {
-    Unusable::Suspended(at.clone(), why.to_owned())
+fn suspend(at: &Position, why: &str) -> BridgeProblem {
+    BridgeProblem::Suspended(at.clone(), why.to_owned())
 }
 
 impl Translator<'_> {
@@ -70,11 +70,11 @@ impl Translator<'_> {
                         self.warn(Some(at), about(note));
                     }
                 }
-                Err(Unusable::Suspended(at, why)) => {
+                Err(BridgeProblem::Suspended(at, why)) => {
                     specs.push(suspended);
                     self.warn(Some(&at), about(format!("this bridge is not started: {why}")));
                 }
-                Err(Unusable::Fault(fault)) => self.faults.push(fault),
+                Err(BridgeProblem::Fault(fault)) => self.faults.push(fault),
             }
         }
         specs
@@ -118,9 +118,9 @@ fn number(word: &str) -> u32 {
     digits.fold(0, |number, digit| number.saturating_mul(10).saturating_add(digit))
 }
 
-fn wrong(name: &'static str, setting: &Setting, expected: &str) -> Unusable {
+fn wrong(name: &'static str, setting: &Setting, expected: &str) -> BridgeProblem {
     let (at, value) = (setting.at.clone(), setting.text.clone());
-    Unusable::Fault(Fault::Value { at, name, value, expected: expected.to_owned() })
+    BridgeProblem::Fault(ConfError::Value { at, name, value, expected: expected.to_owned() })
 }
 
 fn has_tls(own: &Settings) -> bool {
@@ -179,7 +179,7 @@ fn differences(bridge: &Bridge) -> Vec<(&Position, String)> {
     notes
 }
 
-fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSpec, Unusable> {
+fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSpec, BridgeProblem> {
     let own = &bridge.settings;
     if let Some((at, why)) = obstacle(own) {
         return Err(suspend(at, why));
@@ -209,7 +209,7 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
         spec.topics.sort_by_key(|t| t.local_prefix.is_empty() && t.remote_prefix.is_empty());
         return Ok(spec);
     };
-    let Mistake { path, cause } = error.mistake;
+    let KeyError { path, cause } = error.mistake;
     let (at, key) = match path.steps() {
         [Step::Key("topics"), Step::Index(index), Step::Key(key)] => {
             (lines.get(*index).map_or(&bridge.at, |line| &line.at), (*key).to_owned())
@@ -220,7 +220,7 @@ fn spec(bridge: &Bridge, global: &Settings, base: BridgeSpec) -> Result<BridgeSp
         return Err(suspend(at, &format!("{key}: {cause}")));
     }
     let problem = format!("connection {}, {key}: {cause}", bridge.name);
-    Err(Unusable::Fault(Fault::Line { at: at.clone(), problem }))
+    Err(BridgeProblem::Fault(ConfError::Line { at: at.clone(), problem }))
 }
 
 /// The file cannot select a profile, and an unthrottled backlog would exceed cloud rate limits.
@@ -254,7 +254,7 @@ fn queue(global: &Settings, is_persistent: bool) -> QueueSpec {
     }
 }
 
-fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Unusable> {
+fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, BridgeProblem> {
     let own = &bridge.settings;
     let text = |names: &[&str]| first(own, names).map(|setting| setting.text.clone());
     let for_tls = |name| text(&[name]).filter(|_| has_tls(own));
@@ -309,11 +309,11 @@ fn remote(bridge: &Bridge, global: &Settings) -> Result<BridgeRemote, Unusable> 
 }
 
 /// The port follows the last colon, also in an IPv6 address. It is 1883 by default, also with TLS.
-fn addresses(bridge: &Bridge) -> Result<Vec<String>, Unusable> {
+fn addresses(bridge: &Bridge) -> Result<Vec<String>, BridgeProblem> {
     let advice = "write `address HOST:PORT`";
     let Some(line) = first(&bridge.settings, &["address", "addresses"]) else {
         let problem = format!("connection {}: {advice}", bridge.name);
-        return Err(Unusable::Fault(Fault::Line { at: bridge.at.clone(), problem }));
+        return Err(BridgeProblem::Fault(ConfError::Line { at: bridge.at.clone(), problem }));
     };
     let scheme = if has_tls(&bridge.settings) { "mqtts" } else { "mqtt" };
     let url = |word: &str| {
@@ -331,7 +331,7 @@ fn addresses(bridge: &Bridge) -> Result<Vec<String>, Unusable> {
 }
 
 /// `restart_timeout` as the initial and maximum backoff in milliseconds.
-fn pauses(own: &Settings) -> Result<(u32, u32), Unusable> {
+fn pauses(own: &Settings) -> Result<(u32, u32), BridgeProblem> {
     let Some(line) = own.get("restart_timeout") else { return Ok((5_000, 30_000)) };
     let milliseconds = |word| number(word).clamp(1, 86_400) * 1_000;
     match words(&line.text).map(milliseconds).collect::<Vec<_>>()[..] {

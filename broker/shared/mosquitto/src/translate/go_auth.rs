@@ -1,6 +1,6 @@
 //! Assigns mosquitto-go-auth's identity providers and access policy to listeners. Pure.
 
-use broker_config::{PolicyPaths, RawSource};
+use broker_config::{PolicyPaths, RawProvider};
 
 use super::Translator;
 use crate::go_auth::GoAuth;
@@ -66,14 +66,14 @@ impl Translator<'_> {
     }
 
     /// The identity providers of all listeners, with unique names.
-    pub(super) fn sources(&mut self) -> Vec<RawSource> {
-        let mut all: Vec<RawSource> = Vec::new();
+    pub(super) fn sources(&mut self) -> Vec<RawProvider> {
+        let mut all: Vec<RawProvider> = Vec::new();
         for (number, Chain { sources, listeners }) in (1..).zip(self.chains.drain(..)) {
             for mut source in sources {
                 if all.iter().any(|other| other.name == source.name) {
                     source.name = format!("{}-{number}", source.name);
                 }
-                all.push(RawSource { listeners: listeners.clone(), ..source });
+                all.push(RawProvider { listeners: listeners.clone(), ..source });
             }
         }
         all
@@ -82,7 +82,7 @@ impl Translator<'_> {
 
 /// Identity providers and the listeners that use them.
 pub(super) struct Chain {
-    sources: Vec<RawSource>,
+    sources: Vec<RawProvider>,
     listeners: Vec<String>,
 }
 

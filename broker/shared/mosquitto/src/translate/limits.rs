@@ -132,7 +132,7 @@ impl Translator<'_> {
         match seconds {
             Some(seconds) => u32::try_from(seconds).unwrap_or(u32::MAX),
             None => {
-                self.faults.push(crate::fault::Fault::Value {
+                self.faults.push(crate::error::ConfError::Value {
                     at: setting.at.clone(),
                     name: "persistent_client_expiration",
                     value: setting.text.clone(),

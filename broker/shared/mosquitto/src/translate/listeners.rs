@@ -176,7 +176,7 @@ impl Translator<'_> {
             Ok(address) => address,
             Err(reason) => {
                 let (at, path) = (at.cloned(), host.clone());
-                self.faults.push(crate::fault::Fault::Unreadable { at, path, reason });
+                self.faults.push(crate::error::ConfError::Unreadable { at, path, reason });
                 everywhere
             }
         }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use broker_config::{Log, LogFormat, LogLevel};
 
 use super::{Options, Translator};
-use crate::fault::Fault;
+use crate::error::ConfError;
 use crate::model::{MosquittoConfig, Setting};
 
 /// `daemon`, Mosquitto's default syslog facility.
@@ -101,7 +101,7 @@ impl Translator<'_> {
 
     fn unknown(&mut self, setting: &Setting, name: &'static str, expected: &str) {
         let (at, value) = (setting.at.clone(), setting.text.clone());
-        self.faults.push(Fault::Value { at, name, value, expected: expected.to_owned() });
+        self.faults.push(ConfError::Value { at, name, value, expected: expected.to_owned() });
     }
 }
 

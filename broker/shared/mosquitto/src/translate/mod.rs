@@ -1,6 +1,7 @@
 //! Translates a [`MosquittoConfig`] to a broker configuration and compatibility warnings. Pure.
 
 mod bridges;
+mod compat_warnings;
 mod console;
 mod control;
 mod go_auth;
@@ -11,16 +12,15 @@ mod persistence;
 mod policy;
 mod protocol;
 mod tls;
-mod tolerated;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use broker_config::{Config, ConfigError, Delayed, Durability, Mqtt, Profile, RawConfig, Sys};
 
-use crate::conf::{self, Line, Position, Source};
+use crate::conf::{self, ConfSource, Line, Position};
 use crate::database::DatabaseFile;
-use crate::fault::{Fault, Faults};
+use crate::error::{ConfError, ConfErrors};
 use crate::model::{Built, Listener, MosquittoConfig};
 use persistence::Persistence;
 
@@ -76,7 +76,7 @@ pub struct Translation {
 
 /// A best-effort translation, with its errors.
 #[derive(Debug, Clone)]
-pub struct Survey {
+pub struct ConfAnalysis {
     /// Its lines, with those of included files.
     pub lines: Vec<Line>,
     /// The model built from the valid lines.
@@ -84,7 +84,7 @@ pub struct Survey {
     /// The translation, with the same listeners as `model`. Unsafe to run if there are errors.
     pub translation: Translation,
     /// Errors for lines that are invalid or cannot be applied.
-    pub faults: Faults,
+    pub faults: ConfErrors,
 }
 
 /// Reads a configuration with its includes, and translates it to a broker configuration.
@@ -95,15 +95,19 @@ pub struct Survey {
 /// Every line that is invalid, or cannot be applied or safely ignored.
 pub fn translate(
     path: Option<&str>,
-    source: &mut dyn Source,
+    source: &mut dyn ConfSource,
     options: Options<'_>,
-) -> Result<Translation, Faults> {
-    let Survey { translation, faults, .. } = survey(path, source, options);
+) -> Result<Translation, ConfErrors> {
+    let ConfAnalysis { translation, faults, .. } = survey(path, source, options);
     faults.into_result().map(|()| translation)
 }
 
 /// Like [`translate`], for callers that report errors and continue.
-pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>) -> Survey {
+pub fn survey(
+    path: Option<&str>,
+    source: &mut dyn ConfSource,
+    options: Options<'_>,
+) -> ConfAnalysis {
     let (lines, faults) = match path {
         Some(path) => conf::read(path, source),
         None => Default::default(),
@@ -120,10 +124,10 @@ pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>)
         && let Err(error) = Config::try_from(raw.clone())
     {
         faults.push(match place_of(&error, &config) {
-            Some(at) => Fault::Line { at, problem: error.to_string() },
+            Some(at) => ConfError::Line { at, problem: error.to_string() },
             None => {
                 let (path, reason) = (path.unwrap_or_default().to_owned(), error.to_string());
-                Fault::Unreadable { at: None, path, reason }
+                ConfError::Unreadable { at: None, path, reason }
             }
         });
     }
@@ -140,7 +144,7 @@ pub fn survey(path: Option<&str>, source: &mut dyn Source, options: Options<'_>)
         bridges: config.bridges.iter().map(bridges::session).collect(),
     });
     let translation = Translation { config: raw, names_user, earlier_data_dir, database, warnings };
-    Survey { lines, model: config, translation, faults: Faults(faults) }
+    ConfAnalysis { lines, model: config, translation, faults: ConfErrors(faults) }
 }
 
 /// The line that caused a validation error in the translated configuration.
@@ -155,8 +159,8 @@ fn place_of(error: &ConfigError, config: &MosquittoConfig) -> Option<Position> {
 }
 
 struct Translator<'a> {
-    source: &'a mut dyn Source,
-    faults: Vec<Fault>,
+    source: &'a mut dyn ConfSource,
+    faults: Vec<ConfError>,
     warnings: Vec<Warning>,
     chains: Vec<go_auth::Chain>,
 }
@@ -168,7 +172,7 @@ impl Translator<'_> {
 
     fn refuse(&mut self, at: &Position, name: &str, why: impl Into<String>) {
         let (at, name) = (at.clone(), name.to_owned());
-        self.faults.push(Fault::Refused { at, name, why: why.into() });
+        self.faults.push(ConfError::Refused { at, name, why: why.into() });
     }
 
     /// As in Mosquitto, `-p` applies only if no listener is configured.

@@ -3,7 +3,7 @@
 use broker_config::{ListenerMqtt, Mqtt, ProtocolVersion};
 
 use super::Translator;
-use crate::fault::Fault;
+use crate::error::ConfError;
 use crate::model::{Listener, MosquittoConfig, Setting};
 
 impl Translator<'_> {
@@ -73,7 +73,7 @@ impl Translator<'_> {
 
     fn wrong(&mut self, setting: &Setting, name: &'static str, expected: &str) {
         let (at, value) = (setting.at.clone(), setting.text.clone());
-        self.faults.push(Fault::Value { at, name, value, expected: expected.to_owned() });
+        self.faults.push(ConfError::Value { at, name, value, expected: expected.to_owned() });
     }
 }
 

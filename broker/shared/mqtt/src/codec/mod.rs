@@ -4,9 +4,9 @@
 //! packets borrow from the input, so decoding does not allocate.
 
 mod error;
+mod fast_path;
 mod fixed_header;
 pub mod packet;
-mod plain;
 mod primitive;
 mod property;
 mod publish_frame;
@@ -14,9 +14,9 @@ mod reason_code;
 mod repeated_property;
 
 pub use error::{DecodeError, EncodeError};
+pub use fast_path::Decoder;
 pub use fixed_header::{PacketType, packet_bytes, publish_topic};
 pub use packet::Packet;
-pub use plain::Decoder;
 pub use primitive::Sensitive;
 pub use property::PropertyId;
 pub use publish_frame::{PublishFrame, PublishHeader, ReceiverProperties, TopicAlias};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::rule_set::{RuleSet, Verdict};
+use super::rule_set::{AclDecision, RuleSet};
 use super::{Action, Authorizer, RuleSource};
-use crate::outside::OutsideUser;
+use crate::external_user::ExternalUser;
+use crate::permissions::unlisted;
 use crate::record::DefaultAccess;
-use crate::rights::unlisted;
 
 /// Compiled grants, kept with the login on the client's broker. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -14,7 +14,7 @@ pub struct Grants(Arc<RuleSet>);
 
 impl Grants {
     /// Compiles the user's grants.
-    pub fn of(user: &OutsideUser) -> Self {
+    pub fn of(user: &ExternalUser) -> Self {
         let source = RuleSource::Roles(user.granted_roles().filter_map(unlisted).collect());
         let closed = DefaultAccess { publish_client_receive: false, ..DefaultAccess::default() };
         Self(Arc::new(RuleSet::compile(source.key(closed), source, closed)))
@@ -25,7 +25,7 @@ impl Grants {
     pub fn allow(&self, client: &Authorizer, action: Action, topic: &str) -> bool {
         let decide = |rules: &RuleSet| rules.decide(action, topic, &client.identity);
         decide(&self.0).is_allowed()
-            || matches!(decide(&client.rules), Verdict::Asked { by_rules: true, .. })
+            || matches!(decide(&client.rules), AclDecision::Asked { by_rules: true, .. })
     }
 }
 

@@ -11,7 +11,7 @@ mod explanation;
 mod grants;
 mod prefixes;
 mod rule_set;
-mod shared;
+mod shared_subscription;
 mod trie;
 
 #[cfg(test)]
@@ -26,10 +26,10 @@ use mqtt_protocol::types::QoS;
 pub use decision_cache::DecisionCache;
 pub use explanation::{Because, Explanation};
 pub use grants::Grants;
-pub use shared::after_group;
+pub use shared_subscription::after_group;
 
 pub(crate) use cache::{RuleSetCache, RuleSource};
-use rule_set::{RuleSet, Verdict};
+use rule_set::{AclDecision, RuleSet};
 
 use crate::digest::Digest;
 use crate::login_acl::{self, ANY_FLAGS, Flags, LoginAcl};
@@ -159,7 +159,7 @@ impl Authorizer {
     pub fn allows_flags(&self, action: Action, topic: &str, qos: QoS, retain: bool) -> bool {
         !self.reads_flags() || {
             let verdict = self.decide(action, topic, login_acl::flags(qos, retain));
-            verdict.is_allowed() || matches!(verdict, Verdict::Asked { .. })
+            verdict.is_allowed() || matches!(verdict, AclDecision::Asked { .. })
         }
     }
 
@@ -201,12 +201,12 @@ impl Authorizer {
 
     /// The login ACL can deny anything, but its Allow rules only override default access.
     #[inline]
-    fn decide(&self, action: Action, topic: &str, flags: Flags) -> Verdict {
+    fn decide(&self, action: Action, topic: &str, flags: Flags) -> AclDecision {
         let verdict = self.rules.decide(action, topic, &self.identity);
         let Some(acl) = &self.acl else { return verdict };
-        match acl.decide(action, shared::real_filter(action, topic), flags) {
-            Some((rank, allow)) if !allow || matches!(verdict, Verdict::Default { .. }) => {
-                Verdict::Login { rank, allow }
+        match acl.decide(action, shared_subscription::real_filter(action, topic), flags) {
+            Some((rank, allow)) if !allow || matches!(verdict, AclDecision::Default { .. }) => {
+                AclDecision::Login { rank, allow }
             }
             _ => verdict,
         }
@@ -214,7 +214,7 @@ impl Authorizer {
 
     /// Whether this decision is deferred to the client's identity provider.
     pub fn is_asked(&self, action: Action, topic: &str) -> bool {
-        matches!(self.decide(action, topic, ANY_FLAGS), Verdict::Asked { .. })
+        matches!(self.decide(action, topic, ANY_FLAGS), AclDecision::Asked { .. })
     }
 
     /// Returns the decision with the role and ACL, or the default, that determined it.
@@ -229,7 +229,7 @@ impl Authorizer {
 
     fn explain_for(&self, action: Action, topic: &str, flags: Flags) -> Explanation {
         match (self.decide(action, topic, flags), &self.acl) {
-            (Verdict::Login { rank, .. }, Some(acl)) => acl.explain(action, rank as usize),
+            (AclDecision::Login { rank, .. }, Some(acl)) => acl.explain(action, rank as usize),
             (verdict, _) => self.rules.explain(action, verdict),
         }
     }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::cache::RuleSource;
 use super::explanation::{Because, Explanation};
 use super::trie::{Search, Trie, UNRANKED};
-use super::{Action, Identity, prefixes, shared};
+use super::{Action, Identity, prefixes, shared_subscription};
 use crate::digest::Digest;
-use crate::outside::{EVERYTHING_ROLE, SOURCE_ROLE};
+use crate::external_user::{EVERYTHING_ROLE, SOURCE_ROLE};
 use crate::placeholder::corrected_denial;
 use crate::record::{Acl, AclType, DefaultAccess, Record, Role, Substitution};
 use crate::record_set::Entry;
@@ -32,7 +32,7 @@ pub(crate) struct RuleSet {
     subscribe: Trie,
     unsubscribe: Trie,
     replay: Trie,
-    /// The group ACLs that [reach `$` filters](shared::reaches_dollar_filters), by action.
+    /// The group ACLs that [reach `$` filters](shared_subscription::reaches_dollar_filters), by action.
     dollar_groups: HashMap<Action, Trie>,
     /// The [prefix ACLs](prefixes), by action.
     prefixes: HashMap<Action, Trie>,
@@ -71,7 +71,7 @@ struct Rule {
 
 /// A decision without its explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum AclDecision {
     /// The rule with this rank.
     Rule { rank: u32, allow: bool },
     /// The rule of the [login's ACL](crate::login_acl) with this rank.
@@ -95,7 +95,7 @@ pub(super) enum Verdict {
     AnonymousRefused,
 }
 
-impl Verdict {
+impl AclDecision {
     pub(super) const fn is_allowed(self) -> bool {
         matches!(
             self,
@@ -231,7 +231,9 @@ impl RuleSet {
             AclType::UnsubscribePattern => Some(Action::Unsubscribe),
             _ => None,
         };
-        if let Some(action) = pattern_of.filter(|_| shared::reaches_dollar_filters(acl)) {
+        if let Some(action) =
+            pattern_of.filter(|_| shared_subscription::reaches_dollar_filters(acl))
+        {
             self.dollar_groups.entry(action).or_default().insert(topic, rank, names);
         }
         match acl.acl_type {
@@ -264,7 +266,7 @@ impl RuleSet {
         let patterns = self.prefixes.get(&action)?;
         let rank = patterns.search(Search::TopicName, &text.to_string(), identity, UNRANKED);
         let allow = self.rules.get(rank as usize)?.allow;
-        (!allow).then(|| self.explain(action, Verdict::Rule { rank, allow }))
+        (!allow).then(|| self.explain(action, AclDecision::Rule { rank, allow }))
     }
 
     fn push(&mut self, rule: Rule) -> u32 {
@@ -278,10 +280,10 @@ impl RuleSet {
     }
 
     /// The central authorisation decision. The caller resolves all prefixes except `$share/GROUP/`.
-    pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+    pub(super) fn decide(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
         let verdict = self.decide_as(action, topic, identity);
         match verdict {
-            Verdict::Rule { allow: true, .. } | Verdict::Default { allow: true }
+            AclDecision::Rule { allow: true, .. } | AclDecision::Default { allow: true }
                 if identity.username_only_denies && self.names_matter(action) =>
             {
                 self.decide_without_username(action, topic, identity)
@@ -291,48 +293,56 @@ impl RuleSet {
     }
 
     #[cold]
-    fn decide_without_username(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+    fn decide_without_username(
+        &self,
+        action: Action,
+        topic: &str,
+        identity: &Identity,
+    ) -> AclDecision {
         self.decide_as(action, topic, &Identity { username: None, ..identity.clone() })
     }
 
     #[inline(always)]
-    fn decide_as(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+    fn decide_as(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
         match self.basis {
             Basis::Roles => self.decide_by_rules(action, topic, identity),
             Basis::Asked => self.decide_or_ask(action, topic, identity),
-            Basis::UnknownUser => Verdict::UnknownUser,
-            Basis::AnonymousRefused => Verdict::AnonymousRefused,
+            Basis::UnknownUser => AclDecision::UnknownUser,
+            Basis::AnonymousRefused => AclDecision::AnonymousRefused,
         }
     }
 
     /// Defers to the identity provider unless a policy ACL allows the action. A will grant or the
     /// absence of an ACL file does not count.
     #[cold]
-    fn decide_or_ask(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+    fn decide_or_ask(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
         let verdict = self.decide_by_rules(action, topic, identity);
         let (is_settled, is_will) = match verdict {
-            Verdict::Rule { rank, allow } => {
+            AclDecision::Rule { rank, allow } => {
                 let role = self.roles[self.rules[rank as usize].role].key.name();
                 let is_will = role.starts_with(SOURCE_ROLE);
                 (allow && !is_will && !role.ends_with(EVERYTHING_ROLE), is_will)
             }
-            Verdict::Default { .. } => (false, false),
+            AclDecision::Default { .. } => (false, false),
             _ => (true, false),
         };
         let is_never_asked = matches!(action, Action::Unsubscribe | Action::Replay);
-        if is_settled || is_never_asked || shared::real_filter(action, topic).starts_with(CONTROL) {
+        if is_settled
+            || is_never_asked
+            || shared_subscription::real_filter(action, topic).starts_with(CONTROL)
+        {
             return verdict;
         }
         let by_rules = verdict.is_allowed();
-        Verdict::Asked { by_rules, for_now: is_will || action != Action::Publish }
+        AclDecision::Asked { by_rules, for_now: is_will || action != Action::Publish }
     }
 
     #[inline(always)]
-    fn decide_by_rules(&self, action: Action, topic: &str, identity: &Identity) -> Verdict {
+    fn decide_by_rules(&self, action: Action, topic: &str, identity: &Identity) -> AclDecision {
         if action == Action::Publish && is_reserved(topic) {
-            return Verdict::ReservedTopic;
+            return AclDecision::ReservedTopic;
         }
-        let real = shared::real_filter(action, topic);
+        let real = shared_subscription::real_filter(action, topic);
         let rank = self.lowest_rank(self.trie(action), action, real, identity);
         if real.len() == topic.len() || action == Action::Replay {
             return self.verdict(action, real, rank);
@@ -340,7 +350,7 @@ impl RuleSet {
         self.decide_shared(action, topic, rank, identity)
     }
 
-    /// Applies the [group ACLs](shared) to a shared subscription whose filter matched at `rank`.
+    /// Applies the [group ACLs](shared_subscription) to a shared subscription whose filter matched at `rank`.
     #[cold]
     fn decide_shared(
         &self,
@@ -348,8 +358,8 @@ impl RuleSet {
         topic: &str,
         rank: u32,
         identity: &Identity,
-    ) -> Verdict {
-        let filter = shared::real_filter(action, topic);
+    ) -> AclDecision {
+        let filter = shared_subscription::real_filter(action, topic);
         let by_filter = self.verdict(action, filter, rank);
         let patterns = match filter.starts_with('$') && !by_filter.is_allowed() {
             true => self.dollar_groups.get(&action),
@@ -364,10 +374,10 @@ impl RuleSet {
             rank < group_rank && self.acl(rank).is_some_and(|(role, _)| role.is_from_operator());
         let filter_decides = match (by_filter, by_group) {
             _ if is_first_mqtt_acl => true,
-            (Verdict::Rule { allow: false, .. }, Verdict::Rule { allow: true, .. }) => {
+            (AclDecision::Rule { allow: false, .. }, AclDecision::Rule { allow: true, .. }) => {
                 !self.overrules(group_rank, rank)
             }
-            (_, Verdict::Rule { .. }) => false,
+            (_, AclDecision::Rule { .. }) => false,
             _ => self.extends_to_shared || !by_filter.is_allowed(),
         };
         if filter_decides { by_filter } else { by_group }
@@ -381,9 +391,9 @@ impl RuleSet {
         else {
             return is_first;
         };
-        shared::is_exception(group, denial)
+        shared_subscription::is_exception(group, denial)
             && (is_first
-                || shared::needs_no_priority(group, denial)
+                || shared_subscription::needs_no_priority(group, denial)
                 || role.name == other.name && group.priority >= denial.priority)
     }
 
@@ -396,18 +406,18 @@ impl RuleSet {
 
     /// The decision of the rule with this rank, falling back to default access.
     #[inline(always)]
-    fn verdict(&self, action: Action, topic: &str, rank: u32) -> Verdict {
+    fn verdict(&self, action: Action, topic: &str, rank: u32) -> AclDecision {
         let allowed_from = self.allowed_from[action as usize];
         if allowed_from != UNRANKED && rank >= allowed_from && !topic.starts_with(CONTROL) {
-            return Verdict::Default { allow: true };
+            return AclDecision::Default { allow: true };
         }
         if let Some(rule) = self.rules.get(rank as usize) {
-            return Verdict::Rule { rank, allow: rule.allow };
+            return AclDecision::Rule { rank, allow: rule.allow };
         }
         if topic.starts_with(CONTROL) {
-            return Verdict::ControlTopic;
+            return AclDecision::ControlTopic;
         }
-        Verdict::Default { allow: is_default(self.default_access, action) }
+        AclDecision::Default { allow: is_default(self.default_access, action) }
     }
 
     fn lowest_rank(
@@ -434,21 +444,21 @@ impl RuleSet {
         patterns.search(search, topic, identity, bound)
     }
 
-    pub(super) fn explain(&self, action: Action, verdict: Verdict) -> Explanation {
+    pub(super) fn explain(&self, action: Action, verdict: AclDecision) -> Explanation {
         let because = match verdict {
-            Verdict::Rule { rank, .. } => self.explain_rule(rank),
-            Verdict::Default { .. } => match action.access_kind() {
+            AclDecision::Rule { rank, .. } => self.explain_rule(rank),
+            AclDecision::Default { .. } => match action.access_kind() {
                 Some(kind) => Because::Default { kind: kind.as_str().to_owned() },
                 None => Because::NoReplayRule,
             },
-            Verdict::Asked { .. } => {
+            AclDecision::Asked { .. } => {
                 return Explanation { is_allowed: false, because: Because::SourceDecides };
             }
-            Verdict::Login { .. } => Because::SourceDecides,
-            Verdict::ControlTopic => Because::ControlTopic,
-            Verdict::ReservedTopic => Because::ReservedTopic,
-            Verdict::UnknownUser => Because::UnknownUser,
-            Verdict::AnonymousRefused => Because::AnonymousRefused,
+            AclDecision::Login { .. } => Because::SourceDecides,
+            AclDecision::ControlTopic => Because::ControlTopic,
+            AclDecision::ReservedTopic => Because::ReservedTopic,
+            AclDecision::UnknownUser => Because::UnknownUser,
+            AclDecision::AnonymousRefused => Because::AnonymousRefused,
         };
         Explanation { is_allowed: verdict.is_allowed(), because }
     }

@@ -1,6 +1,6 @@
 //! The ACL that an identity provider returns with a login, in EMQX's format. Pure.
 //!
-//! Its rules are part of the [stored username](crate::outside), so every broker applies them to the
+//! Its rules are part of the [stored username](crate::external_user), so every broker applies them to the
 //! client's session, will and delayed messages. The first matching rule decides.
 
 mod parse;
@@ -11,7 +11,7 @@ use mqtt_protocol::topic::{agree_on_dollar, covers, has_wildcard, matches};
 use mqtt_protocol::types::QoS;
 use serde::{Deserialize, Serialize};
 
-use crate::outside::{OutsideUser, SOURCE_ROLE};
+use crate::external_user::{ExternalUser, SOURCE_ROLE};
 use crate::{Acl, AclType, Action, Because, Explanation, Role, Substitution};
 
 pub use parse::{InvalidAcl, parse};
@@ -150,12 +150,12 @@ impl LoginRule {
     }
 }
 
-fn role_name(user: &OutsideUser) -> String {
+fn role_name(user: &ExternalUser) -> String {
     format!("{SOURCE_ROLE}{}:acl", user.source)
 }
 
 /// The user's ACL as a role, for display only: a role has no conditions on flags.
-pub(crate) fn as_role(user: &OutsideUser) -> Role {
+pub(crate) fn as_role(user: &ExternalUser) -> Role {
     let acls = user.acl.iter().flat_map(|rule| {
         let actions = [Action::Publish, Action::Subscribe].into_iter();
         actions.filter(|action| rule.flags(*action) != 0).map(|action| rule.as_acl(action))
@@ -176,7 +176,7 @@ pub(crate) struct LoginAcl {
 impl LoginAcl {
     /// `None` if the login came without an ACL.
     pub(crate) fn of(stored_name: &str, client_id: &str) -> Option<Self> {
-        let user = &OutsideUser::with_acl(stored_name)?;
+        let user = &ExternalUser::with_acl(stored_name)?;
         let username = crate::realm::name_of(Some(stored_name)).unwrap_or_default();
         let mut flags = user.acl.iter().flat_map(|rule| [rule.publish, rule.subscribe]);
         // Mounted first, so that a client can't make a rule absolute by its choice of client ID.

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::{ANY_FLAGS, CLIENT_ID, Flags, LoginRule, Topics, USERNAME};
 use crate::Substitution;
-use crate::placeholder::Mistake;
+use crate::placeholder::PlaceholderError;
 
 /// Maximum topics per ACL. Each check scans them linearly.
 const RULES_MAX: usize = 512;
@@ -143,7 +143,7 @@ fn topics(value: &Value) -> Parsed<Topics> {
     });
     let filter = levels.collect::<Vec<_>>().join("/");
     let rest = filter.replace(USERNAME, "_").replace(CLIENT_ID, "_");
-    if Mistake::in_topic(&rest, false, Substitution::Nowhere).is_some() {
+    if PlaceholderError::in_topic(&rest, false, Substitution::Nowhere).is_some() {
         return Err("only the placeholders ${username} and ${clientid} are supported");
     }
     Ok(Topics::Filter(filter))

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::Action::{Publish, Receive, Replay, Subscribe};
-use crate::outside::EVERYONE;
+use crate::external_user::EVERYONE;
 use crate::{Authorizer, DecisionCache, Group, Policy, Record, RoleAssignment};
 
 fn rule(permission: &str, action: &str, topic: &str) -> Value {
@@ -25,8 +25,8 @@ fn policy() -> Policy {
     Policy::from_records([Record::Role(role), Record::Group(group)]).unwrap()
 }
 
-fn user(acl: &Value) -> OutsideUser {
-    OutsideUser { source: "web".into(), acl: parse(acl).unwrap(), ..OutsideUser::default() }
+fn user(acl: &Value) -> ExternalUser {
+    ExternalUser { source: "web".into(), acl: parse(acl).unwrap(), ..ExternalUser::default() }
 }
 
 fn client(acl: &Value, client_id: &str) -> Authorizer {
@@ -83,13 +83,13 @@ fn a_deny_rule_binds_superusers_and_services_but_no_other_client() {
     let (denied, policy) = (user(&json!([rule("deny", "all", "open/a")])), policy());
     let mut cache = DecisionCache::default();
     for (is_superuser, is_asked) in [(false, false), (true, false), (false, true)] {
-        let ann = OutsideUser { is_superuser, is_asked, ..denied.clone() };
-        let bob = OutsideUser { acl: Vec::new(), ..ann.clone() };
+        let ann = ExternalUser { is_superuser, is_asked, ..denied.clone() };
+        let bob = ExternalUser { acl: Vec::new(), ..ann.clone() };
         let [ann, bob] = [ann, bob].map(|it| policy.authorizer(Some(&it.stored_name("u")), "c"));
         assert!(cache.allows(&bob, Publish, "open/a") && !cache.allows(&ann, Publish, "open/a"));
         check(&ann.under_rules_of(&bob), Receive, "open/b", "open/a");
     }
-    let asked = OutsideUser { is_asked: true, ..user(&json!({"pub": ["a"]})) };
+    let asked = ExternalUser { is_asked: true, ..user(&json!({"pub": ["a"]})) };
     let asked = policy.authorizer(Some(&asked.stored_name("u")), "c");
     assert!(asked.is_asked(Publish, "a") && !asked.is_asked(Publish, "b"));
 }
@@ -174,7 +174,7 @@ fn an_acl_that_cannot_be_enforced_is_an_error_with_its_place() {
 fn the_stored_form_of_a_rule_stays_readable() {
     let json = r#"{"acl":[{"allow":true,"pub":63,"sub":0,"on":{"filter":"a"}},
         {"allow":true,"pub":63,"sub":0,"on":{"eq":"b"}},{"allow":false,"pub":63,"sub":63,"on":"all"}]}"#;
-    let stored = OutsideUser::of(&format!("\0\0ann\0web\0{json}"));
+    let stored = ExternalUser::of(&format!("\0\0ann\0web\0{json}"));
     assert_eq!(stored, Some(user(&json!({"pub": ["a", "eq b"]}))));
 }
 
@@ -183,7 +183,8 @@ fn rules_apply_with_or_without_the_mount_point() {
     for (mount, written) in [("open/", ""), ("open/", "open/"), ("open/t-", "")] {
         let acl = [("allow", "a/${username}"), ("deny", "a/#"), ("deny", "+/b")]
             .map(|(permission, topic)| rule(permission, "all", &format!("{written}{topic}")));
-        let name = crate::outside::mounted(&user(&json!(acl)).stored_name("ann"), Some(mount));
+        let name =
+            crate::external_user::mounted(&user(&json!(acl)).stored_name("ann"), Some(mount));
         let ann = policy().authorizer(name.as_deref(), "c");
         check(&ann, Publish, &format!("{mount}a/ann {mount}c"), &format!("{mount}a/x {mount}c/b"));
     }

@@ -7,7 +7,7 @@
 mod credential;
 mod exchange;
 mod message;
-mod prepare;
+mod saslprep;
 
 #[cfg(test)]
 mod scram_test;
@@ -19,7 +19,7 @@ pub use credential::{
     FORM, ITERATIONS, ITERATIONS_MAX, ITERATIONS_MIN, ScramCost, ScramCredential,
 };
 pub use exchange::{ClientFirst, ScramChallenge, ScramError};
-pub use prepare::prepare;
+pub use saslprep::prepare;
 
 /// The Authentication Method's name.
 pub const METHOD: &str = "SCRAM-SHA-256";

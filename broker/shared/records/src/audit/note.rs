@@ -44,7 +44,7 @@ impl Event {
 
 /// An audited event and its actor. It never contains secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
+pub struct AuditNote {
     /// The kind of entry.
     pub event: Event,
     /// The user, object or file that acted.
@@ -61,7 +61,7 @@ pub struct Note {
     pub count: u64,
 }
 
-impl Note {
+impl AuditNote {
     /// An action other than a change to a single record.
     #[must_use]
     pub fn action(actor: Actor, detail: String) -> Self {

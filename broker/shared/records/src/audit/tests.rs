@@ -2,13 +2,13 @@ use super::trail::{BYTES_MAX, ENTRIES_MAX};
 use super::*;
 use crate::{Actor, Via};
 
-fn note(event: Event, actor: &str, subject: &str, detail: &str) -> Note {
+fn note(event: Event, actor: &str, subject: &str, detail: &str) -> AuditNote {
     let (address, client_id) = (Some([192, 0, 2, 7].into()), Some("phone".to_owned()));
     let actor = Actor { address, client_id, ..Actor::new(Via::Control, actor) };
-    Note { event, subject: subject.into(), ..Note::action(actor, detail.into()) }
+    AuditNote { event, subject: subject.into(), ..AuditNote::action(actor, detail.into()) }
 }
 
-fn adding(notes: Vec<Note>) -> TrailChange {
+fn adding(notes: Vec<AuditNote>) -> TrailChange {
     TrailChange { notes, ..TrailChange::default() }
 }
 
@@ -62,7 +62,7 @@ fn erasure_takes_all_that_identifies_the_person_and_spares_others() {
     let (mut trail, object) = (Trail::default(), "MqttUser iot/smith");
     let notes = vec![
         note(Event::Refused, "ann", "homes/phone", "NotAuthorized"),
-        Note { origin: object.into(), ..note(Event::Created, object, "ann", "Mrs Smith") },
+        AuditNote { origin: object.into(), ..note(Event::Created, object, "ann", "Mrs Smith") },
         note(Event::Changed, "admin", "homes", "+a/ann/# +a/anna/# +ann-2"),
     ];
     trail.apply(5, adding(notes));

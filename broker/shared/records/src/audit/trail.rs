@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
-use super::note::{Event, Note, cut};
+use super::note::{AuditNote, Event, cut};
 
 /// Maximum entries per ring. The oldest entry is evicted.
 pub(super) const ENTRIES_MAX: usize = 5_000;
@@ -23,7 +23,7 @@ pub struct AuditEntry {
     /// The proposer's clock, in Unix milliseconds.
     pub time_millis: u64,
     /// The content.
-    pub note: Note,
+    pub note: AuditNote,
     /// Names pending erasure, each with its due time in Unix milliseconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub erasures: BTreeMap<String, u64>,
@@ -43,7 +43,7 @@ pub struct Erasure {
 #[serde(default)]
 pub struct TrailChange {
     /// New entries.
-    pub notes: Vec<Note>,
+    pub notes: Vec<AuditNote>,
     /// New erasures. They also apply to the new entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub erasures: Vec<Erasure>,

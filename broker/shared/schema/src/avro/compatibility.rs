@@ -9,7 +9,7 @@ use std::iter::once;
 use apache_avro::schema_compatibility::SchemaCompatibility;
 
 use super::table::{Field, ROOT, Shape, Table, Type};
-use crate::format::Reads;
+use crate::format::CanRead;
 
 /// Maximum types, fields and symbols to compare. The worst case is quadratic.
 const COMPARED_MAX: usize = 200_000;
@@ -17,23 +17,23 @@ const COMPARED_MAX: usize = 200_000;
 /// The reader's type, the writer's type, and the enclosing record and field.
 type Pair<'a> = (usize, usize, Option<(&'a str, &'a str)>);
 
-pub(super) fn reads(reader: &Table, writer: &Table) -> Reads {
+pub(super) fn reads(reader: &Table, writer: &Table) -> CanRead {
     let mut comparison =
         Comparison { reader, writer, pending: vec![(ROOT, ROOT, None)], compared: 0 };
     let (mut met, mut doubt) = (HashSet::new(), None);
     while let Some(pair) = comparison.pending.pop() {
         if comparison.compared > COMPARED_MAX {
-            return Reads::Perhaps("the schemas are too large to compare".into());
+            return CanRead::Perhaps("the schemas are too large to compare".into());
         }
         if met.insert((pair.0, pair.1)) {
             match comparison.compare(pair) {
-                Reads::Yes => {}
-                no @ Reads::No(_) => return no,
+                CanRead::Yes => {}
+                no @ CanRead::No(_) => return no,
                 perhaps => doubt = doubt.or(Some(perhaps)),
             }
         }
     }
-    doubt.unwrap_or(Reads::Yes)
+    doubt.unwrap_or(CanRead::Yes)
 }
 
 struct Comparison<'a> {
@@ -61,7 +61,7 @@ fn matches(ours: &Type, theirs: &Type) -> bool {
 }
 
 impl<'a> Comparison<'a> {
-    fn compare(&mut self, (our_index, their_index, field): Pair<'a>) -> Reads {
+    fn compare(&mut self, (our_index, their_index, field): Pair<'a>) -> CanRead {
         let (reader, writer) = (self.reader, self.writer);
         let (ours, theirs) = (&reader.types[our_index], &writer.types[their_index]);
         let place =
@@ -88,7 +88,7 @@ impl<'a> Comparison<'a> {
                     it.name != theirs.name || it.shape.keyword() != theirs.shape.keyword()
                 };
                 let Some((branch, _)) = fitting.min_by_key(|(_, branch)| is_other(branch)) else {
-                    return Reads::No(format!(
+                    return CanRead::No(format!(
                         "{} can be {} in only one version",
                         place(),
                         theirs.describe()
@@ -96,7 +96,7 @@ impl<'a> Comparison<'a> {
                 };
                 self.pending.push((branch, their_index, field));
             }
-            _ if !matches(ours, theirs) => return Reads::No(types()),
+            _ if !matches(ours, theirs) => return CanRead::No(types()),
             (Shape::Array(ours), Shape::Array(theirs)) | (Shape::Map(ours), Shape::Map(theirs)) => {
                 self.pending.push((*ours, *theirs, field));
             }
@@ -108,21 +108,21 @@ impl<'a> Comparison<'a> {
                 let known = HashSet::<_>::from_iter(symbols);
                 if let Some(symbol) = written.iter().find(|symbol| !known.contains(symbol)) {
                     let name = short_name(ours);
-                    return Reads::No(format!(
+                    return CanRead::No(format!(
                         "the symbol {name}.{symbol} is unknown to a version whose enum has no default"
                     ));
                 }
             }
             // The bytes decode, but with a different meaning.
             _ if ours.logical().is_some() && ours.logical() != theirs.logical() => {
-                return Reads::Perhaps(types());
+                return CanRead::Perhaps(types());
             }
             _ => {}
         }
-        Reads::Yes
+        CanRead::Yes
     }
 
-    fn records(&mut self, name: &'a str, ours: &'a [Field], theirs: &[Field]) -> Reads {
+    fn records(&mut self, name: &'a str, ours: &'a [Field], theirs: &[Field]) -> CanRead {
         let written =
             HashMap::<_, _>::from_iter(theirs.iter().map(|field| (&*field.name, field.of)));
         self.compared += theirs.len();
@@ -133,13 +133,13 @@ impl<'a> Comparison<'a> {
                 Some(&of) => self.pending.push((field.of, of, Some((name, &field.name)))),
                 None if field.default.is_some() => {}
                 None => {
-                    return Reads::No(format!(
+                    return CanRead::No(format!(
                         "the field {name}.{} is in only one version, and has no default",
                         field.name
                     ));
                 }
             }
         }
-        Reads::Yes
+        CanRead::Yes
     }
 }

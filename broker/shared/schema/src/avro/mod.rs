@@ -16,7 +16,7 @@ use broker_config::SchemaText;
 use broker_sql::{Meter, Value};
 
 use crate::binary::{fault, or_json};
-use crate::format::{Format, Misfit, Mistake, Reads};
+use crate::format::{CanRead, CompileError, Format, ValidationError};
 use table::Table;
 
 /// The single-object marker, which precedes the schema fingerprint.
@@ -31,7 +31,7 @@ struct Avro {
     fingerprints: [[u8; 8]; 2],
 }
 
-pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, Mistake> {
+pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, CompileError> {
     let table = parse::table(&text.source)?;
     let fingerprints =
         [false, true].map(|keeps_braces| table.fingerprint(keeps_braces).to_le_bytes());
@@ -39,7 +39,11 @@ pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, Mistake> {
 }
 
 impl Avro {
-    fn read<const KEEPS: bool>(&self, payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
+    fn read<const KEEPS: bool>(
+        &self,
+        payload: &[u8],
+        meter: &Meter,
+    ) -> Result<Value, ValidationError> {
         let object = payload.strip_prefix(&SINGLE_OBJECT).and_then(<[u8]>::split_first_chunk::<8>);
         let datum =
             object.and_then(|(named, datum)| self.fingerprints.contains(named).then_some(datum));
@@ -59,22 +63,22 @@ impl Avro {
 }
 
 impl Format for Avro {
-    fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), Misfit> {
+    fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError> {
         self.read::<false>(payload, meter).map(drop)
     }
 
-    fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
+    fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
         self.read::<true>(payload, meter)
     }
 
-    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit> {
+    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
         write::datum(&self.table, value, meter)
     }
 
-    fn reads(&self, writer: &dyn Format) -> Reads {
+    fn reads(&self, writer: &dyn Format) -> CanRead {
         match (writer as &dyn Any).downcast_ref::<Self>() {
             Some(writer) => compatibility::reads(&self.table, &writer.table),
-            None => Reads::No("only one of the versions is Avro".into()),
+            None => CanRead::No("only one of the versions is Avro".into()),
         }
     }
 }

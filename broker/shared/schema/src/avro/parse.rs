@@ -7,7 +7,7 @@ use serde_json::{Map, Value as Json, json};
 use super::table::{Shape, Table};
 use super::write::check_default;
 use crate::binary::in_field;
-use crate::format::Mistake;
+use crate::format::CompileError;
 use crate::json::document::Document;
 
 /// Substitute keys that the library passes through as attributes. Its own validation of defaults
@@ -20,11 +20,11 @@ const NESTING_MAX: usize = 32;
 /// The library copies a namespace into each name.
 const NAME_BYTES_MAX: usize = 200;
 
-pub(super) fn table(source: &str) -> Result<Table, Mistake> {
+pub(super) fn table(source: &str) -> Result<Table, CompileError> {
     let document = Document::read(source)?;
     let mistake = |pointer: &str, message| {
         let path = Vec::from_iter(pointer.split('/').skip(1).map(str::to_owned));
-        Mistake { message, ..document.mistake(&path, "") }
+        CompileError { message, ..document.mistake(&path, "") }
     };
     let (count, whole) = beginning(&document.value, usize::MAX);
     let table = match whole {
@@ -65,7 +65,7 @@ struct Failure {
 
 /// Compiles at most the first `most` types and fields, and returns their count.
 fn beginning(schema: &Json, most: usize) -> (usize, Result<Table, Failure>) {
-    let mut cut = Cut { left: most, last: String::new() };
+    let mut cut = SchemaPrefix { left: most, last: String::new() };
     let table = cut.of_type(schema, "", 0).and_then(|schema| {
         let schema = Schema::parse(schema.unwrap_or_default());
         Table::new(&schema.map_err(|error| error.to_string())?)
@@ -74,12 +74,12 @@ fn beginning(schema: &Json, most: usize) -> (usize, Result<Table, Failure>) {
 }
 
 /// Copies a prefix of a schema for the library.
-struct Cut {
+struct SchemaPrefix {
     left: usize,
     last: String,
 }
 
-impl Cut {
+impl SchemaPrefix {
     fn take(&mut self, pointer: &str) -> bool {
         if self.left == 0 {
             return false;

@@ -10,14 +10,14 @@ use super::table::{Field, ROOT, Shape, Table};
 use crate::binary::{
     deeper, fault, from_float, from_single, in_element, in_field, out_of_range, utf8,
 };
-use crate::format::Misfit;
+use crate::format::ValidationError;
 
 /// Without `KEEPS`, nothing is allocated and the returned value is a placeholder.
 pub(super) fn datum<const KEEPS: bool>(
     table: &Table,
     datum: &[u8],
     meter: &Meter,
-) -> Result<Value, Misfit> {
+) -> Result<Value, ValidationError> {
     let mut reader = Reader::<KEEPS> { table, input: Input(datum), meter };
     let value = reader.value(ROOT, 0)?;
     match reader.input.0.len() {
@@ -27,7 +27,7 @@ pub(super) fn datum<const KEEPS: bool>(
     }
 }
 
-pub(super) fn check_uuid(text: &str) -> Result<(), Misfit> {
+pub(super) fn check_uuid(text: &str) -> Result<(), ValidationError> {
     Uuid::try_parse(text).map(drop).map_err(|_| fault("is not a UUID"))
 }
 
@@ -39,26 +39,26 @@ struct Reader<'a, const KEEPS: bool> {
 
 impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
     #[inline]
-    fn long(&mut self) -> Result<i64, Misfit> {
+    fn long(&mut self) -> Result<i64, ValidationError> {
         let zigzag = self.input.varint()?;
         Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
     }
 
-    fn bytes(&mut self) -> Result<&'a [u8], Misfit> {
+    fn bytes(&mut self) -> Result<&'a [u8], ValidationError> {
         let length = u64::try_from(self.long()?).map_err(|_| fault("has a negative length"))?;
         Ok(self.input.take(length)?)
     }
 
-    fn choice<'c, T>(&mut self, choices: &'c [T], what: &str) -> Result<&'c T, Misfit> {
+    fn choice<'c, T>(&mut self, choices: &'c [T], what: &str) -> Result<&'c T, ValidationError> {
         let chosen = usize::try_from(self.long()?).ok().and_then(|index| choices.get(index));
         chosen.ok_or_else(|| fault(format!("is not a {what}")))
     }
 
-    fn text(&self, bytes: &[u8]) -> Result<Value, Misfit> {
+    fn text(&self, bytes: &[u8]) -> Result<Value, ValidationError> {
         Ok(if KEEPS { self.meter.text(bytes)? } else { Value::Null })
     }
 
-    fn value(&mut self, of: usize, depth: usize) -> Result<Value, Misfit> {
+    fn value(&mut self, of: usize, depth: usize) -> Result<Value, ValidationError> {
         self.meter.step(2)?;
         let table = self.table;
         match &table.types[of].shape {
@@ -74,7 +74,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         }
     }
 
-    fn simple(&mut self, shape: &Shape) -> Result<Value, Misfit> {
+    fn simple(&mut self, shape: &Shape) -> Result<Value, ValidationError> {
         Ok(match shape {
             Shape::Boolean => match self.input.array()? {
                 [byte @ (0 | 1)] => Value::Bool(byte == 1),
@@ -109,7 +109,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         })
     }
 
-    fn record(&mut self, fields: &[Field], depth: usize) -> Result<Value, Misfit> {
+    fn record(&mut self, fields: &[Field], depth: usize) -> Result<Value, ValidationError> {
         let mut map = KEEPS.then(Map::new);
         for field in fields {
             let value =
@@ -121,7 +121,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         self.wrap(map)
     }
 
-    fn array(&mut self, of: usize, depth: usize) -> Result<Value, Misfit> {
+    fn array(&mut self, of: usize, depth: usize) -> Result<Value, ValidationError> {
         let mut items = KEEPS.then(Vec::<Value>::new);
         self.blocks(|reader| {
             let item = reader.value(of, depth)?;
@@ -130,7 +130,7 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         self.wrap(items)
     }
 
-    fn map(&mut self, of: usize, depth: usize) -> Result<Value, Misfit> {
+    fn map(&mut self, of: usize, depth: usize) -> Result<Value, ValidationError> {
         let mut map = KEEPS.then(Map::new);
         self.blocks(|reader| {
             let key = reader.bytes().and_then(|key| utf8(key, reader.meter));
@@ -144,15 +144,15 @@ impl<'a, const KEEPS: bool> Reader<'a, KEEPS> {
         self.wrap(map)
     }
 
-    fn wrap(&self, filled: Option<impl Into<Value>>) -> Result<Value, Misfit> {
+    fn wrap(&self, filled: Option<impl Into<Value>>) -> Result<Value, ValidationError> {
         Ok(filled.map_or(Ok(Value::Null), |filled| self.meter.wrap(filled))?)
     }
 
     /// Reads each element of an array or map.
     fn blocks(
         &mut self,
-        mut element: impl FnMut(&mut Self) -> Result<(), Misfit>,
-    ) -> Result<(), Misfit> {
+        mut element: impl FnMut(&mut Self) -> Result<(), ValidationError>,
+    ) -> Result<(), ValidationError> {
         let mut index = 0;
         loop {
             let count = self.long()?;

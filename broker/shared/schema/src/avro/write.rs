@@ -8,9 +8,13 @@ use crate::binary::{
     deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
     to_text, wrong_type,
 };
-use crate::format::Misfit;
+use crate::format::ValidationError;
 
-pub(super) fn datum(table: &Table, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit> {
+pub(super) fn datum(
+    table: &Table,
+    value: &Value,
+    meter: &Meter,
+) -> Result<Vec<u8>, ValidationError> {
     let mut writer = Writer { table, meter, out: Vec::new(), is_default: false };
     writer.value(ROOT, value, 0)?;
     Ok(writer.out)
@@ -22,7 +26,7 @@ pub(super) fn check_default(
     of: usize,
     value: &Value,
     meter: &Meter,
-) -> Result<(), Misfit> {
+) -> Result<(), ValidationError> {
     Writer { table, meter, out: Vec::new(), is_default: true }.value(of, value, 0)
 }
 
@@ -35,7 +39,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn push(&mut self, bytes: &[u8]) -> Result<(), Misfit> {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), ValidationError> {
         let length = self.out.len() + bytes.len();
         self.meter.reserve(&mut self.out, length)?;
         self.meter.step(1 + bytes.len() / 8)?;
@@ -43,7 +47,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn long(&mut self, number: i64) -> Result<(), Misfit> {
+    fn long(&mut self, number: i64) -> Result<(), ValidationError> {
         let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
         while zigzag >= 0x80 {
             self.push(&[zigzag as u8 | 0x80])?;
@@ -52,12 +56,12 @@ impl Writer<'_> {
         self.push(&[zigzag as u8])
     }
 
-    fn bytes(&mut self, bytes: &[u8]) -> Result<(), Misfit> {
+    fn bytes(&mut self, bytes: &[u8]) -> Result<(), ValidationError> {
         self.long(bytes.len() as i64)?;
         self.push(bytes)
     }
 
-    fn value(&mut self, of: usize, value: &Value, depth: usize) -> Result<(), Misfit> {
+    fn value(&mut self, of: usize, value: &Value, depth: usize) -> Result<(), ValidationError> {
         self.meter.step(4)?;
         let table = self.table;
         match (&table.types[of].shape, value) {
@@ -77,7 +81,7 @@ impl Writer<'_> {
         }
     }
 
-    fn simple(&mut self, shape: &Shape, value: &Value) -> Result<(), Misfit> {
+    fn simple(&mut self, shape: &Shape, value: &Value) -> Result<(), ValidationError> {
         match shape {
             Shape::Null if value.is_null() => Ok(()),
             Shape::Null => Err(wrong_type(value, "null")),
@@ -105,7 +109,7 @@ impl Writer<'_> {
         }
     }
 
-    fn binary(&mut self, shape: &Shape, value: &Value) -> Result<(), Misfit> {
+    fn binary(&mut self, shape: &Shape, value: &Value) -> Result<(), ValidationError> {
         let latin: Vec<u8>;
         let mut bytes = to_bytes(value)?;
         if self.is_default {
@@ -128,7 +132,7 @@ impl Writer<'_> {
         elements: impl ExactSizeIterator<Item = (Option<&'v str>, &'v Value)>,
         of: usize,
         depth: usize,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), ValidationError> {
         if elements.len() > 0 {
             self.long(elements.len() as i64)?;
         }
@@ -140,7 +144,12 @@ impl Writer<'_> {
     }
 
     /// Members that the record does not declare are ignored.
-    fn record(&mut self, fields: &[Field], members: &Map, depth: usize) -> Result<(), Misfit> {
+    fn record(
+        &mut self,
+        fields: &[Field],
+        members: &Map,
+        depth: usize,
+    ) -> Result<(), ValidationError> {
         for field in fields {
             self.meter.step(4 + field.name.len() / 8)?;
             let written = match (members.get(&field.name), &field.default) {
@@ -164,7 +173,12 @@ impl Writer<'_> {
     }
 
     /// Picks the first branch that needs no conversion, or else the first that accepts the value.
-    fn union(&mut self, branches: &[usize], value: &Value, depth: usize) -> Result<(), Misfit> {
+    fn union(
+        &mut self,
+        branches: &[usize],
+        value: &Value,
+        depth: usize,
+    ) -> Result<(), ValidationError> {
         let (start, mut closest) = (self.out.len(), None);
         for wants_exact in [true, false] {
             for (index, &branch) in branches.iter().enumerate() {
@@ -188,7 +202,7 @@ impl Writer<'_> {
         }))
     }
 
-    fn is_exact(&self, of: usize, value: &Value) -> Result<bool, Misfit> {
+    fn is_exact(&self, of: usize, value: &Value) -> Result<bool, ValidationError> {
         self.meter.step(1)?;
         Ok(match (&self.table.types[of].shape, value) {
             (Shape::Record(fields), Value::Map(members)) => {

@@ -5,8 +5,8 @@ use serde_json::Value;
 use serde_saphyr::UserMessageFormatter;
 use serde_saphyr::granit_parser::{Event, Parser};
 
-use super::{on_deep_stack, payload, reason};
-use crate::format::Mistake;
+use super::{error_text, on_deep_stack, payload};
+use crate::format::CompileError;
 
 const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// Keywords whose text may hold any character.
@@ -20,23 +20,23 @@ pub(crate) struct Document {
 
 impl Document {
     /// Parses JSON or YAML, accepting a byte order mark and any line endings.
-    pub(crate) fn read(source: &str) -> Result<Self, Mistake> {
+    pub(crate) fn read(source: &str) -> Result<Self, CompileError> {
         if source.len() > SOURCE_BYTES_MAX {
             let message = "the definition is larger than 1 MiB; shorten it".into();
-            return Err(Mistake { place: None, message });
+            return Err(CompileError { place: None, message });
         }
         let text = text::decode(source.as_bytes().to_vec());
         let mut document = Self { text, value: Value::Null };
         document.value = match payload::strictly(&document.text) {
             Ok(()) => serde_json::from_str(&document.text).map_err(|e| document.not_json(&e))?,
             Err((path, error)) if error.is_data() => {
-                let message = format!("{} is duplicated; remove one", reason::field(&path));
-                return Err(Mistake { message, ..document.not_json(&error) });
+                let message = format!("{} is duplicated; remove one", error_text::field(&path));
+                return Err(CompileError { message, ..document.not_json(&error) });
             }
             Err((_, error)) if document.is_meant_as_json() => return Err(document.not_json(&error)),
             // The parser takes more than 1 MiB of stack in a build without optimisation.
             Err(_) => on_deep_stack(|| document.yaml()).unwrap_or_else(|| {
-                Err(Mistake { place: None, message: "cannot parse the YAML; use JSON".into() })
+                Err(CompileError { place: None, message: "cannot parse the YAML; use JSON".into() })
             })?,
         };
         let is_unreadable = |name: &str, value: &Value| {
@@ -58,21 +58,24 @@ impl Document {
         start.starts_with('/') || inside.is_some_and(|inside| inside.starts_with(['"', '/']))
     }
 
-    fn not_json(&self, error: &serde_json::Error) -> Mistake {
+    fn not_json(&self, error: &serde_json::Error) -> CompileError {
         let line = self.text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
         let column = line.char_indices().take_while(|(at, _)| *at < error.column()).count();
         let words = error.to_string();
         let words = words.split(" at line ").next().unwrap_or_default();
-        Mistake { place: place(error.line(), column.max(1)), message: format!("not JSON: {words}") }
+        CompileError {
+            place: place(error.line(), column.max(1)),
+            message: format!("not JSON: {words}"),
+        }
     }
 
-    fn yaml(&self) -> Result<Value, Mistake> {
+    fn yaml(&self) -> Result<Value, CompileError> {
         // Fields are often called `y`, `n` or `on`.
         let options = serde_saphyr::options! { with_snippet: false, strict_booleans: true };
         serde_saphyr::from_str_with_options(&self.text, options).map_err(|error| {
             let words = error.without_snippet().render_with_formatter(&UserMessageFormatter);
             let words = words.lines().next().and_then(|line| line.split(" at line ").next());
-            Mistake {
+            CompileError {
                 place: error.location().and_then(|at| place(at.line(), at.column())),
                 message: format!("neither JSON nor YAML: {}", words.unwrap_or_default()),
             }
@@ -80,13 +83,13 @@ impl Document {
     }
 
     /// Creates an error for the value at `path`.
-    pub(crate) fn mistake(&self, path: &[String], fault: &str) -> Mistake {
-        let subject = if path.is_empty() { "the schema".into() } else { reason::field(path) };
-        Mistake { place: self.place_of(path), message: format!("{subject} {fault}") }
+    pub(crate) fn mistake(&self, path: &[String], fault: &str) -> CompileError {
+        let subject = if path.is_empty() { "the schema".into() } else { error_text::field(path) };
+        CompileError { place: self.place_of(path), message: format!("{subject} {fault}") }
     }
 
     /// As [`Self::mistake`], for a part of [`Self::value`].
-    pub(super) fn mistake_in(&self, part: &Value, fault: &str) -> Mistake {
+    pub(super) fn mistake_in(&self, part: &Value, fault: &str) -> CompileError {
         let path = find("", &self.value, &|_, value| std::ptr::eq(value, part));
         self.mistake(&path.unwrap_or_default(), fault)
     }

@@ -15,7 +15,7 @@ use jsonschema::json::{Array, Json, Node, NodeIdentity, Object, cmp};
 use serde_json::{Number, Value};
 
 use super::payload::{Member, Outline, Tree, price_of};
-use crate::format::Misfit;
+use crate::format::ValidationError;
 
 /// Steps that may accumulate before the meter is charged.
 const CREDIT: usize = 1_024;
@@ -24,7 +24,7 @@ const STACK_BYTES_MAX: usize = 768 << 10;
 
 /// Steps per byte, set by the schema's most expensive applicable keyword.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Prices {
+pub(super) struct Costs {
     pub(super) string: usize,
     pub(super) name: usize,
     /// Extra steps to build an error. A `not` error contains a copy of its subschema.
@@ -36,7 +36,7 @@ pub(super) struct Prices {
 /// Cost accounting for one payload. Its stack address marks the base of the recursion.
 pub(super) struct Run<'a> {
     meter: &'a Meter,
-    prices: Prices,
+    prices: Costs,
     outline: Outline,
     paid: Cell<usize>,
     owed: Cell<usize>,
@@ -46,13 +46,13 @@ pub(super) struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(meter: &'a Meter, prices: Prices, outline: Outline) -> Self {
+    pub(super) fn new(meter: &'a Meter, prices: Costs, outline: Outline) -> Self {
         let (paid, owed, limit) = (Cell::new(0), Cell::new(0), Cell::new(usize::MAX));
         Self { meter, prices, outline, paid, owed, limit, scratch: Cell::new(0) }
     }
 
     pub(super) const fn node(&'a self, inner: &'a Tree<'a>) -> PaidNode<'a> {
-        Paid { inner, run: self }
+        Charged { inner, run: self }
     }
 
     pub(super) fn spent(&self) -> usize {
@@ -60,15 +60,21 @@ impl<'a> Run<'a> {
     }
 
     /// Aborts `work` when the meter is exhausted, or the whole run has taken `limit` steps.
-    pub(super) fn within<T>(&self, limit: usize, work: impl FnOnce() -> T) -> Result<T, Misfit> {
+    pub(super) fn within<T>(
+        &self,
+        limit: usize,
+        work: impl FnOnce() -> T,
+    ) -> Result<T, ValidationError> {
         self.limit.set(limit);
         let result = catch_unwind(AssertUnwindSafe(work)).map_err(|cause| {
-            cause.downcast().map_or_else(|_| Misfit::new("", "can't be checked"), |stop| *stop)
+            cause
+                .downcast()
+                .map_or_else(|_| ValidationError::new("", "can't be checked"), |stop| *stop)
         })?;
         self.settle().map(|()| result)
     }
 
-    fn settle(&self) -> Result<(), Misfit> {
+    fn settle(&self) -> Result<(), ValidationError> {
         let owed = self.owed.take();
         self.paid.set(self.paid.get().saturating_add(owed));
         Ok(self.meter.step(owed)?)
@@ -91,7 +97,7 @@ impl<'a> Run<'a> {
             stop(misfit);
         }
         if owed > room {
-            stop(Misfit::new("", "takes too many steps"));
+            stop(ValidationError::new("", "takes too many steps"));
         }
     }
 
@@ -117,14 +123,14 @@ impl<'a> Run<'a> {
     fn descend(&self, steps: usize) {
         let here = 0_u8;
         if (&raw const here).addr().abs_diff(std::ptr::from_ref(self).addr()) > STACK_BYTES_MAX {
-            stop(Misfit::new("", "is nested too deeply for this schema"));
+            stop(ValidationError::new("", "is nested too deeply for this schema"));
         }
         self.pay(steps);
     }
 }
 
 #[cold]
-fn stop(misfit: Misfit) -> ! {
+fn stop(misfit: ValidationError) -> ! {
     resume_unwind(Box::new(misfit))
 }
 
@@ -133,12 +139,12 @@ pub(super) struct Metered;
 
 /// A value, an object, an array, or an iterator over one of these.
 #[derive(Clone, Copy)]
-pub(super) struct Paid<'a, T> {
+pub(super) struct Charged<'a, T> {
     inner: T,
     run: &'a Run<'a>,
 }
 
-type PaidNode<'a> = Paid<'a, &'a Tree<'a>>;
+type PaidNode<'a> = Charged<'a, &'a Tree<'a>>;
 
 impl Json for Metered {
     type Node<'a> = PaidNode<'a>;
@@ -157,7 +163,7 @@ impl Json for Metered {
     /// The library visits keys through `try_for_each_name_node`, which has the payload's run.
     fn with_string_node<T>((): &mut (), string: &str, f: impl FnOnce(PaidNode<'_>) -> T) -> T {
         let meter = Meter::for_gate(string.len());
-        let run = Run::new(&meter, Prices::default(), Outline::default());
+        let run = Run::new(&meter, Costs::default(), Outline::default());
         f(run.node(&Tree::Text(string.into())))
     }
 }
@@ -218,18 +224,18 @@ fn sorting(count: usize) -> usize {
 }
 
 impl<'a> Node<'a, Metered> for PaidNode<'a> {
-    type Object = Paid<'a, &'a [Member<'a>]>;
-    type Array = Paid<'a, &'a [Tree<'a>]>;
+    type Object = Charged<'a, &'a [Member<'a>]>;
+    type Array = Charged<'a, &'a [Tree<'a>]>;
     type Number = Number;
 
     fn as_object(&self) -> Option<Self::Object> {
         let Tree::Object(members) = self.look() else { return None };
-        Some(Paid { inner: members, run: self.run })
+        Some(Charged { inner: members, run: self.run })
     }
 
     fn as_array(&self) -> Option<Self::Array> {
         let Tree::Array(elements) = self.look() else { return None };
-        Some(Paid { inner: elements, run: self.run })
+        Some(Charged { inner: elements, run: self.run })
     }
 
     fn as_string(&self) -> Option<Cow<'a, str>> {
@@ -309,10 +315,10 @@ impl<'a> Node<'a, Metered> for PaidNode<'a> {
     }
 }
 
-impl<'a> Object<'a, Metered> for Paid<'a, &'a [Member<'a>]> {
+impl<'a> Object<'a, Metered> for Charged<'a, &'a [Member<'a>]> {
     type Node = PaidNode<'a>;
     type MemberName = &'a str;
-    type MembersIter = Paid<'a, Iter<'a, Member<'a>>>;
+    type MembersIter = Charged<'a, Iter<'a, Member<'a>>>;
 
     fn len(&self) -> usize {
         self.inner.len()
@@ -325,7 +331,7 @@ impl<'a> Object<'a, Metered> for Paid<'a, &'a [Member<'a>]> {
 
     fn members(&self) -> Self::MembersIter {
         self.run.descend(1);
-        Paid { inner: self.inner.iter(), run: self.run }
+        Charged { inner: self.inner.iter(), run: self.run }
     }
 
     fn try_for_each_name_node<B>(
@@ -337,7 +343,7 @@ impl<'a> Object<'a, Metered> for Paid<'a, &'a [Member<'a>]> {
     }
 }
 
-impl<'a> Iterator for Paid<'a, Iter<'a, Member<'a>>> {
+impl<'a> Iterator for Charged<'a, Iter<'a, Member<'a>>> {
     type Item = (&'a str, PaidNode<'a>);
 
     #[inline]
@@ -348,9 +354,9 @@ impl<'a> Iterator for Paid<'a, Iter<'a, Member<'a>>> {
     }
 }
 
-impl<'a> Array<'a, Metered> for Paid<'a, &'a [Tree<'a>]> {
+impl<'a> Array<'a, Metered> for Charged<'a, &'a [Tree<'a>]> {
     type Node = PaidNode<'a>;
-    type ElementsIter = Paid<'a, Iter<'a, Tree<'a>>>;
+    type ElementsIter = Charged<'a, Iter<'a, Tree<'a>>>;
 
     fn len(&self) -> usize {
         self.inner.len()
@@ -358,7 +364,7 @@ impl<'a> Array<'a, Metered> for Paid<'a, &'a [Tree<'a>]> {
 
     fn elements(&self) -> Self::ElementsIter {
         self.run.descend(1);
-        Paid { inner: self.inner.iter(), run: self.run }
+        Charged { inner: self.inner.iter(), run: self.run }
     }
 
     /// Sorts instead of hashing, because a client can force collisions in the library's hash.
@@ -377,7 +383,7 @@ impl<'a> Array<'a, Metered> for Paid<'a, &'a [Tree<'a>]> {
     }
 }
 
-impl<'a> Iterator for Paid<'a, Iter<'a, Tree<'a>>> {
+impl<'a> Iterator for Charged<'a, Iter<'a, Tree<'a>>> {
     type Item = PaidNode<'a>;
 
     fn next(&mut self) -> Option<PaidNode<'a>> {

@@ -2,14 +2,14 @@
 //!
 //! The `jsonschema` crate validates. These modules bound its work and format its errors.
 
-mod compare;
+mod analysis;
+mod compatibility;
 pub(crate) mod document;
-mod doubts;
+mod error_text;
+mod lints;
 mod metered;
 mod pattern;
 pub(crate) mod payload;
-mod reason;
-mod survey;
 #[cfg(test)]
 mod tests;
 
@@ -20,10 +20,10 @@ use broker_config::SchemaText;
 use broker_sql::{Meter, Value};
 use jsonschema::Validator;
 
+use self::analysis::Analysis;
 use self::document::Document;
 use self::metered::{Metered, Run};
-use self::survey::Survey;
-use crate::format::{Format, Misfit, Mistake, Reads};
+use crate::format::{CanRead, CompileError, Format, ValidationError};
 
 /// Stack size for the library's recursion over a schema. Only used pages take memory.
 const DEEP_STACK_BYTES: usize = 64 << 20;
@@ -34,16 +34,19 @@ const REASON_STEPS: usize = 30_000;
 
 struct JsonSchema {
     definition: serde_json::Value,
-    survey: Survey,
-    declared: reason::Declared,
+    survey: Analysis,
+    declared: error_text::Declared,
     /// `Some` until dropped.
     validator: Option<Validator<Metered>>,
 }
 
 /// Compiles a JSON Schema from its text in JSON or YAML.
-pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, Mistake> {
+pub(crate) fn compile(text: &SchemaText) -> Result<Box<dyn Format>, CompileError> {
     let compiled = on_deep_stack(|| JsonSchema::compile(&text.source)).unwrap_or_else(|| {
-        Err(Mistake { place: None, message: "the schema can't be compiled; simplify it".into() })
+        Err(CompileError {
+            place: None,
+            message: "the schema can't be compiled; simplify it".into(),
+        })
     });
     Ok(Box::new(compiled?))
 }
@@ -55,26 +58,31 @@ fn on_deep_stack<T: Send>(work: impl FnOnce() -> T + Send) -> Option<T> {
 }
 
 impl JsonSchema {
-    fn compile(source: &str) -> Result<Self, Mistake> {
+    fn compile(source: &str) -> Result<Self, CompileError> {
         let document = Document::read(source)?;
-        let survey = Survey::of(&document)?;
+        let survey = Analysis::of(&document)?;
         let options = jsonschema::options_for::<Metered>()
             .offline()
             .should_validate_formats(true)
             .with_content_media_type("application/json", payload::is_json)
             .with_pattern_options(pattern::options());
         let validator = options.build(&document.value).map_err(|error| {
-            let (path, fault) = reason::of(&error);
+            let (path, fault) = error_text::of(&error);
             document.mistake(&path, &format!("{fault}{}", advice(&document.value, &error)))
         })?;
-        let declared = reason::Declared::by(&document.value);
+        let declared = error_text::Declared::by(&document.value);
         Ok(Self { definition: document.value, survey, declared, validator: Some(validator) })
     }
 
     /// Whether the payload is valid. With `needs_reason`, an invalid one returns an error.
-    fn validate(&self, payload: &[u8], meter: &Meter, needs_reason: bool) -> Result<bool, Misfit> {
+    fn validate(
+        &self,
+        payload: &[u8],
+        meter: &Meter,
+        needs_reason: bool,
+    ) -> Result<bool, ValidationError> {
         let (tree, outline) = payload::parse(payload, meter, &self.declared)?;
-        let unexplained = || Misfit::new("", "does not match the schema");
+        let unexplained = || ValidationError::new("", "does not match the schema");
         let validator = self.validator.as_ref().ok_or_else(unexplained)?;
         let run = Run::new(meter, self.survey.prices, outline);
         let fits = run.within(usize::MAX, || validator.is_valid(run.node(&tree)))?;
@@ -84,10 +92,10 @@ impl JsonSchema {
         // Other versions and schemas still need the meter.
         let steps = (REASON_STEPS + 3 * (run.spent() + self.survey.prices.error))
             .min(meter.steps_left() / 2);
-        let explain = || validator.validate(run.node(&tree)).err().map(|e| reason::of(&e));
+        let explain = || validator.validate(run.node(&tree)).err().map(|e| error_text::of(&e));
         match run.within(run.spent() + steps, explain) {
             Ok(Some((path, fault))) => {
-                Err(Misfit::new(self.declared.field_in(&path, &tree), fault))
+                Err(ValidationError::new(self.declared.field_in(&path, &tree), fault))
             }
             _ => Err(unexplained()),
         }
@@ -116,7 +124,7 @@ fn advice(definition: &serde_json::Value, error: &jsonschema::ValidationError<'_
 }
 
 impl Format for JsonSchema {
-    fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), Misfit> {
+    fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError> {
         self.validate(payload, meter, true).map(drop)
     }
 
@@ -124,12 +132,12 @@ impl Format for JsonSchema {
         self.validate(payload, meter, false) == Ok(true)
     }
 
-    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
+    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
         self.check(topic, payload, meter)?;
         Ok(Value::from_json_within(payload, meter)?)
     }
 
-    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit> {
+    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
         meter.weigh(value)?;
         let payload = value.to_json_within(meter)?;
         self.check("", &payload, meter).map(|()| payload)
@@ -139,18 +147,18 @@ impl Format for JsonSchema {
         &self.survey.doubts
     }
 
-    fn reads(&self, writer: &dyn Format) -> Reads {
+    fn reads(&self, writer: &dyn Format) -> CanRead {
         let Some(writer) = (writer as &dyn Any).downcast_ref::<Self>() else {
-            return Reads::No("only one of the versions is a JSON Schema".into());
+            return CanRead::No("only one of the versions is a JSON Schema".into());
         };
         if self.definition == writer.definition {
-            return Reads::Yes;
+            return CanRead::Yes;
         }
-        if self.survey.subschemas.max(writer.survey.subschemas) > compare::SUBSCHEMAS_MAX {
-            return Reads::Perhaps("the versions are too large to be compared".into());
+        if self.survey.subschemas.max(writer.survey.subschemas) > compatibility::SUBSCHEMAS_MAX {
+            return CanRead::Perhaps("the versions are too large to be compared".into());
         }
-        on_deep_stack(|| compare::reads(&self.definition, &writer.definition))
-            .unwrap_or_else(|| Reads::Perhaps("the versions can't be compared".into()))
+        on_deep_stack(|| compatibility::reads(&self.definition, &writer.definition))
+            .unwrap_or_else(|| CanRead::Perhaps("the versions can't be compared".into()))
     }
 }
 

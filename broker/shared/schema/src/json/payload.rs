@@ -11,8 +11,8 @@ use jsonschema::JsonType;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Number;
 
-use super::reason;
-use crate::format::Misfit;
+use super::error_text;
+use crate::format::ValidationError;
 
 /// Maximum nesting depth. Rules have the same limit.
 const DEPTH_MAX: usize = 64;
@@ -59,15 +59,18 @@ pub(crate) struct Outline {
 pub(crate) fn parse<'a>(
     payload: &'a [u8],
     meter: &Meter,
-    declared: &reason::Declared,
-) -> Result<(Tree<'a>, Outline), Misfit> {
+    declared: &error_text::Declared,
+) -> Result<(Tree<'a>, Outline), ValidationError> {
     let bytes = payload.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(payload);
     if bytes.is_empty() {
-        return Err(Misfit::new("", "is empty, but must be JSON"));
+        return Err(ValidationError::new("", "is empty, but must be JSON"));
     }
     meter.step(8 + bytes.len() / 2)?;
     let text = str::from_utf8(bytes).map_err(|error| {
-        Misfit::new("", format!("is not JSON: byte {} is not UTF-8", error.valid_up_to() + 1))
+        ValidationError::new(
+            "",
+            format!("is not JSON: byte {} is not UTF-8", error.valid_up_to() + 1),
+        )
     })?;
     // Strings with escapes are copied twice.
     let outline = Outline { bytes: 3 * bytes.len(), ..Outline::default() };
@@ -75,8 +78,11 @@ pub(crate) fn parse<'a>(
     match reader.read(text) {
         Ok(tree) => Ok((tree, reader.outline)),
         Err(error) => Err(reader.stop.unwrap_or_else(|| match error.is_data() {
-            true => Misfit::new(declared.field(&reader.path, &reader.is_index), "is duplicated"),
-            false => Misfit::new("", format!("is not JSON: {error}")),
+            true => ValidationError::new(
+                declared.field(&reader.path, &reader.is_index),
+                "is duplicated",
+            ),
+            false => ValidationError::new("", format!("is not JSON: {error}")),
         })),
     }
 }
@@ -103,7 +109,7 @@ struct Reader<'m> {
     meter: Option<&'m Meter>,
     outline: Outline,
     /// The limit error that stopped parsing.
-    stop: Option<Misfit>,
+    stop: Option<ValidationError>,
     /// The path to the error.
     path: Vec<String>,
     /// Which path segments are array indexes.
@@ -126,7 +132,7 @@ impl Reader<'_> {
     }
 
     #[cold]
-    fn stopped<E: Error>(&mut self, why: Misfit) -> E {
+    fn stopped<E: Error>(&mut self, why: ValidationError) -> E {
         self.stop = Some(why);
         E::custom("a limit is reached")
     }
@@ -150,7 +156,7 @@ impl<'m> Level<'_, 'm> {
     fn enter<E: Error>(&mut self) -> Result<(), E> {
         self.depth += 1;
         if self.depth > DEPTH_MAX && self.reader.meter.is_some() {
-            let why = Misfit::new("", format!("is nested deeper than {DEPTH_MAX} levels"));
+            let why = ValidationError::new("", format!("is nested deeper than {DEPTH_MAX} levels"));
             return Err(self.reader.stopped(why));
         }
         self.reader.outline.depth = self.reader.outline.depth.max(self.depth);

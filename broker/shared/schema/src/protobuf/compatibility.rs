@@ -7,12 +7,12 @@ use prost_reflect::{Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageD
 
 use super::Protobuf;
 use super::table::is_closed;
-use crate::format::Reads;
+use crate::format::CanRead;
 
 /// Maximum fields and values to compare. The worst case is quadratic.
 const COMPARED_MAX: usize = 200_000;
 
-pub(super) fn reads(reader: &Protobuf, writer: &Protobuf) -> Reads {
+pub(super) fn reads(reader: &Protobuf, writer: &Protobuf) -> CanRead {
     let mut comparison = Comparison {
         pending: vec![(reader.message().clone(), writer.message().clone())],
         allows_unknown: reader.allows_unknown,
@@ -20,16 +20,16 @@ pub(super) fn reads(reader: &Protobuf, writer: &Protobuf) -> Reads {
     };
     while let Some((ours, theirs)) = comparison.pending.pop() {
         if comparison.compared > COMPARED_MAX {
-            return Reads::Perhaps("the messages are too large to compare".into());
+            return CanRead::Perhaps("the messages are too large to compare".into());
         }
         if let Err(difference) = comparison.messages(&ours, &theirs) {
-            return Reads::No(difference);
+            return CanRead::No(difference);
         }
     }
     if writer.allows_unknown && !reader.allows_unknown {
         comparison.doubt(|| "only one version allows unknown fields".into());
     }
-    comparison.doubt.map_or(Reads::Yes, Reads::Perhaps)
+    comparison.doubt.map_or(CanRead::Yes, CanRead::Perhaps)
 }
 
 #[derive(Default)]

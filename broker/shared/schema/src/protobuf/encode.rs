@@ -9,12 +9,12 @@ use prost_reflect::{
     Value as Encoded,
 };
 
-use super::walk::{MESSAGE_BYTES, VALUE_BYTES};
+use super::validate::{MESSAGE_BYTES, VALUE_BYTES};
 use crate::binary::{
     deeper, fault, in_element, in_field, to_bool, to_bytes, to_double, to_float, to_integer,
     to_text, wrong_type,
 };
-use crate::format::{Misfit, UNDECLARED};
+use crate::format::{UNDECLARED, ValidationError};
 
 /// Maximum length of an unknown key quoted in an error, in bytes.
 const KEY_BYTES_MAX: usize = 40;
@@ -38,7 +38,7 @@ impl Builder<'_> {
         of: &MessageDescriptor,
         value: &Value,
         depth: usize,
-    ) -> Result<DynamicMessage, Misfit> {
+    ) -> Result<DynamicMessage, ValidationError> {
         let Value::Map(members) = value else { return Err(wrong_type(value, "a map")) };
         let (depth, mut message) = (deeper(depth)?, DynamicMessage::new(of.clone()));
         self.meter.allocate(MESSAGE_BYTES)?;
@@ -47,11 +47,13 @@ impl Builder<'_> {
             if !member.is_null() {
                 let name = &key[..key.floor_char_boundary(KEY_BYTES_MAX)];
                 self.set(&mut message, of, key, member, depth).map_err(|misfit| {
-                    let Misfit { field, fault } =
+                    let ValidationError { field, fault } =
                         in_field(&name.escape_debug().to_string(), misfit);
                     match of.get_field_by_name(key) {
-                        Some(_) => Misfit { field, fault },
-                        None => Misfit::new(Sensitive::new(UNDECLARED, field.reveal()), fault),
+                        Some(_) => ValidationError { field, fault },
+                        None => {
+                            ValidationError::new(Sensitive::new(UNDECLARED, field.reveal()), fault)
+                        }
                     }
                 })?;
             }
@@ -66,7 +68,7 @@ impl Builder<'_> {
         key: &str,
         value: &Value,
         depth: usize,
-    ) -> Result<(), Misfit> {
+    ) -> Result<(), ValidationError> {
         if let Some(field) = of.get_field_by_name(key) {
             self.check_oneof(message, &field)?;
             let encoded =
@@ -87,7 +89,11 @@ impl Builder<'_> {
     }
 
     /// The library would silently drop the earlier member.
-    fn check_oneof(&self, message: &DynamicMessage, field: &FieldDescriptor) -> Result<(), Misfit> {
+    fn check_oneof(
+        &self,
+        message: &DynamicMessage,
+        field: &FieldDescriptor,
+    ) -> Result<(), ValidationError> {
         let Some(oneof) = field.containing_oneof() else { return Ok(()) };
         self.meter.step(6 * oneof.fields().len())?;
         match oneof.fields().find(|other| message.has_field(other)) {
@@ -103,7 +109,7 @@ impl Builder<'_> {
         is_map: bool,
         value: &Value,
         depth: usize,
-    ) -> Result<Encoded, Misfit> {
+    ) -> Result<Encoded, ValidationError> {
         match (kind, value) {
             (Kind::Message(entry), Value::Map(members)) if is_map => {
                 let keys = entry.map_entry_key_field().kind();
@@ -128,7 +134,7 @@ impl Builder<'_> {
         }
     }
 
-    fn key(&self, kind: &Kind, key: &str) -> Result<MapKey, Misfit> {
+    fn key(&self, kind: &Kind, key: &str) -> Result<MapKey, ValidationError> {
         let value = match (kind, key.parse()) {
             (Kind::Bool, Ok(flag)) => Value::Bool(flag),
             (Kind::String | Kind::Bool, _) => key.into(),
@@ -138,7 +144,7 @@ impl Builder<'_> {
         self.single(kind, &value, 0)?.into_map_key().ok_or_else(|| fault("has the wrong type"))
     }
 
-    fn single(&self, kind: &Kind, value: &Value, depth: usize) -> Result<Encoded, Misfit> {
+    fn single(&self, kind: &Kind, value: &Value, depth: usize) -> Result<Encoded, ValidationError> {
         self.meter.hold(VALUE_BYTES)?;
         // The library recomputes a value's length for each enclosing message.
         self.meter.step(8 + 4 * depth)?;

@@ -12,7 +12,7 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMe
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
-use crate::format::Mistake;
+use crate::format::CompileError;
 
 /// The name of `source` among the files.
 const SOURCE: &str = "(source)";
@@ -26,14 +26,14 @@ const OPTION_PARTS_MAX: usize = 32;
 /// The compiler copies a name into the full name of every nested declaration.
 const NAME_BYTES_MAX: usize = 200;
 
-pub(super) fn mistake(message: impl Into<String>) -> Mistake {
-    Mistake { place: None, message: message.into() }
+pub(super) fn mistake(message: impl Into<String>) -> CompileError {
+    CompileError { place: None, message: message.into() }
 }
 
 /// Compiles the files, and also returns the main file's top-level messages.
 pub(super) fn compile(
     schema: &ProtobufSchema,
-) -> Result<(DescriptorPool, Vec<MessageDescriptor>), Mistake> {
+) -> Result<(DescriptorPool, Vec<MessageDescriptor>), CompileError> {
     let mut files = Files::default();
     let roots = match (schema.source.trim().is_empty(), schema.descriptor_set.is_empty()) {
         (false, true) => {
@@ -58,7 +58,7 @@ pub(super) fn compile(
     Ok((pool, main.map(|file| file.messages().collect()).unwrap_or_default()))
 }
 
-fn descriptor_set(base64: &str) -> Result<Vec<FileDescriptorProto>, Mistake> {
+fn descriptor_set(base64: &str) -> Result<Vec<FileDescriptorProto>, CompileError> {
     let base64: String = base64.split_whitespace().collect();
     let bytes = base64::engine::general_purpose::STANDARD.decode(base64);
     let bytes = bytes.map_err(|_| mistake("the descriptor set is not Base64"))?;
@@ -136,7 +136,7 @@ impl Files {
     }
 }
 
-fn explain(error: &Error, texts: &BTreeMap<String, String>) -> Mistake {
+fn explain(error: &Error, texts: &BTreeMap<String, String>) -> CompileError {
     let mut message = error.to_string();
     if message.contains("'edition'") || message.contains("'editions'") {
         message = r#"editions are not supported; write syntax = "proto3" or "proto2""#.into();
@@ -153,7 +153,7 @@ fn explain(error: &Error, texts: &BTreeMap<String, String>) -> Mistake {
         let column = before.chars().rev().take_while(|character| *character != '\n').count();
         Some((before.matches('\n').count() as u32 + 1, column as u32 + 1))
     });
-    let found = Mistake { place, message };
+    let found = CompileError { place, message };
     match error.file() {
         None | Some(SOURCE) => found,
         // A position would be misread as referring to `source`.

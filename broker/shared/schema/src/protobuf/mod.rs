@@ -1,14 +1,14 @@
 //! The Protocol Buffers format, proto2 and proto3.
 //!
 //! `protox` compiles, and `prost-reflect` decodes and encodes. They are unmetered and accept many
-//! invalid messages, so [`walk`] validates every payload first.
+//! invalid messages, so [`validate`] validates every payload first.
 
 mod compatibility;
 mod decode;
 mod encode;
 mod files;
 mod table;
-mod walk;
+mod validate;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use prost_reflect::prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
 use crate::binary::{fault, or_json};
-use crate::format::{Format, Misfit, Mistake, Reads};
+use crate::format::{CanRead, CompileError, Format, ValidationError};
 use table::Table;
-use walk::Load;
+use validate::DecodeCost;
 
 /// Maximum message types suggested in an error.
 const CHOICES_MAX: usize = 10;
@@ -34,7 +34,7 @@ struct Protobuf {
     allows_unknown: bool,
 }
 
-pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, Mistake> {
+pub(crate) fn compile(schema: &ProtobufSchema) -> Result<Box<dyn Format>, CompileError> {
     let (pool, declared) = files::compile(schema)?;
     let table = Arc::new(Table::new(&pool)?);
     let name = match &declared[..] {
@@ -67,18 +67,18 @@ impl Protobuf {
         &self.table.messages[self.root].descriptor
     }
 
-    fn walk(&self, payload: &[u8], meter: &Meter) -> Result<Load, Misfit> {
-        walk::check(self, payload, meter).map_err(|misfit| or_json(payload, "Protobuf", misfit))
+    fn walk(&self, payload: &[u8], meter: &Meter) -> Result<DecodeCost, ValidationError> {
+        validate::check(self, payload, meter).map_err(|misfit| or_json(payload, "Protobuf", misfit))
     }
 }
 
 impl Format for Protobuf {
-    fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), Misfit> {
+    fn check(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError> {
         self.walk(payload, meter).map(drop)
     }
 
-    fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
-        let Load { steps, bytes } = self.walk(payload, meter)?;
+    fn decode(&self, _: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
+        let DecodeCost { steps, bytes } = self.walk(payload, meter)?;
         meter.step(steps)?;
         meter.hold(bytes)?;
         let value = DynamicMessage::decode(self.message().clone(), payload)
@@ -88,7 +88,7 @@ impl Format for Protobuf {
         value
     }
 
-    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit> {
+    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
         let builder = encode::Builder { meter, skips_unknown: self.allows_unknown };
         let message = builder.message(self.message(), value, 0)?;
         meter.allocate(message.encoded_len())?;
@@ -96,10 +96,10 @@ impl Format for Protobuf {
         self.walk(&payload, meter).map(|_| payload)
     }
 
-    fn reads(&self, writer: &dyn Format) -> Reads {
+    fn reads(&self, writer: &dyn Format) -> CanRead {
         match (writer as &dyn Any).downcast_ref::<Self>() {
             Some(writer) => compatibility::reads(self, writer),
-            None => Reads::No("only one of the versions is Protobuf".into()),
+            None => CanRead::No("only one of the versions is Protobuf".into()),
         }
     }
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use prost_reflect::{Cardinality, DescriptorPool, EnumDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::files::mistake;
-use crate::format::Mistake;
+use crate::format::CompileError;
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
@@ -73,7 +73,7 @@ pub(super) fn is_closed(of: &EnumDescriptor) -> bool {
 }
 
 impl Table {
-    pub(super) fn new(pool: &DescriptorPool) -> Result<Self, Mistake> {
+    pub(super) fn new(pool: &DescriptorPool) -> Result<Self, CompileError> {
         let mut table = Self::default();
         for (index, message) in pool.all_messages().enumerate() {
             let below = message.full_name()[message.package_name().len()..].trim_start_matches('.');
@@ -99,7 +99,7 @@ impl Table {
         self.names.get(name.trim_start_matches('.')).map_or(&[], Vec::as_slice)
     }
 
-    fn message(&mut self, message: &MessageDescriptor) -> Result<Message, Mistake> {
+    fn message(&mut self, message: &MessageDescriptor) -> Result<Message, CompileError> {
         if message.is_map_entry() && !is_sound_entry(message) {
             return Err(mistake(format!("{} is not a valid map entry", message.full_name())));
         }
@@ -146,7 +146,7 @@ impl Table {
         Ok(Message { descriptor: message.clone(), fields, required, searched })
     }
 
-    fn shape(&mut self, kind: &Kind, is_group: bool) -> Result<Shape, Mistake> {
+    fn shape(&mut self, kind: &Kind, is_group: bool) -> Result<Shape, CompileError> {
         Ok(match kind {
             Kind::Bool => Shape::Bool,
             Kind::Int32 => Shape::Int32,

@@ -5,14 +5,14 @@
 use broker_sql::Meter;
 use broker_sql::sparkplug::{Fields, Item, Verb};
 
-use crate::format::Misfit;
+use crate::format::ValidationError;
 
 /// The number of a metric's last field, which holds a value of a private type.
 const EXTENSION_VALUE: u64 = 19;
 /// Approximate length limit of a field path in an error. The innermost levels are kept.
 const FIELD_BYTES_MAX: usize = 120;
 
-type Checked<T = ()> = Result<T, Misfit>;
+type Checked<T = ()> = Result<T, ValidationError>;
 
 /// The context for validating one payload.
 #[derive(Clone, Copy)]
@@ -54,7 +54,7 @@ fn holders(datatype: u64) -> &'static [&'static str] {
 
 /// Prepends a nested message's name to an error's path.
 pub(super) fn inside<T>(name: &str, index: Option<usize>, checked: Checked<T>) -> Checked<T> {
-    checked.map_err(|Misfit { field, fault }| {
+    checked.map_err(|ValidationError { field, fault }| {
         let outer = index.map_or_else(|| name.to_owned(), |index| format!("{name}[{index}]"));
         let field = field.map(|field| match field.len() {
             0 => outer.clone(),
@@ -62,12 +62,12 @@ pub(super) fn inside<T>(name: &str, index: Option<usize>, checked: Checked<T>) -
             FIELD_BYTES_MAX.. => format!("…{field}"),
             _ => format!("{outer}.{field}"),
         });
-        Misfit { field, fault }
+        ValidationError { field, fault }
     })
 }
 
 fn need(is_true: bool, field: &str, fault: &str) -> Checked {
-    if is_true { Ok(()) } else { Err(Misfit::new(field, fault)) }
+    if is_true { Ok(()) } else { Err(ValidationError::new(field, fault)) }
 }
 
 impl Walk<'_> {
@@ -81,9 +81,10 @@ impl Walk<'_> {
         }
         self.meter.step(Fields::STEPS)?;
         match fields.read() {
-            None | Some((_, Item::Unknown(0))) => {
-                Err(Misfit::new("", "is not Sparkplug B: it is damaged, or nested too deeply"))
-            }
+            None | Some((_, Item::Unknown(0))) => Err(ValidationError::new(
+                "",
+                "is not Sparkplug B: it is damaged, or nested too deeply",
+            )),
             Some(field @ (name, Item::Text(text))) => {
                 self.meter.step(text.len() / 8)?;
                 need(str::from_utf8(text).is_ok(), name, "is not UTF-8").map(|()| Some(field))
@@ -98,10 +99,10 @@ impl Walk<'_> {
             return need(self.verb != Some(Verb::Birth), type_field, "is missing");
         };
         match (holders(datatype), value) {
-            ([], _) => Err(Misfit::new(type_field, "is not a Sparkplug B data type")),
+            ([], _) => Err(ValidationError::new(type_field, "is not a Sparkplug B data type")),
             (holders, Some(value)) if !holders.contains(&value) => {
                 let fault = format!("is set, but its {type_field} requires {}", holders[0]);
-                Err(Misfit::new(value, fault))
+                Err(ValidationError::new(value, fault))
             }
             _ => Ok(()),
         }
@@ -120,7 +121,10 @@ impl Walk<'_> {
                     is_excused = true;
                 }
                 (_, Item::Unknown(number)) => {
-                    return Err(Misfit::new("", format!("has the unknown field {number}")));
+                    return Err(ValidationError::new(
+                        "",
+                        format!("has the unknown field {number}"),
+                    ));
                 }
                 (_, Item::Message(nested)) => inside(name, None, self.nested(name, nested))?,
                 _ => {}

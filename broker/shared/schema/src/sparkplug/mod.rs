@@ -14,7 +14,7 @@ use broker_sql::sparkplug::{self, CERTIFICATES, Fields, Item, Topic, Verb};
 use broker_sql::{Meter, Value};
 
 use self::metric::{Walk, inside};
-use crate::format::{Format, Misfit, Mistake, Reads};
+use crate::format::{CanRead, CompileError, Format, ValidationError};
 
 /// A STATE has two short fields.
 const STATE_BYTES_MAX: usize = 4096;
@@ -24,7 +24,7 @@ const BIRTH_DEATH_SEQUENCE: &[u8] = b"bdSeq";
 #[derive(Debug)]
 struct Sparkplug;
 
-pub(crate) fn compile(_: &SparkplugSchema) -> Result<Box<dyn Format>, Mistake> {
+pub(crate) fn compile(_: &SparkplugSchema) -> Result<Box<dyn Format>, CompileError> {
     Ok(Box::new(Sparkplug))
 }
 
@@ -38,10 +38,10 @@ pub(crate) fn is_aware(spec: &SchemaSpec) -> bool {
 }
 
 impl Format for Sparkplug {
-    fn check(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<(), Misfit> {
+    fn check(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<(), ValidationError> {
         // A payload without a topic only has to be well-formed.
         let topic = (!topic.is_empty()).then(|| Topic::parse(topic)).transpose();
-        match topic.map_err(|fault| Misfit::new("the topic", fault))? {
+        match topic.map_err(|fault| ValidationError::new("the topic", fault))? {
             Some(Topic::State) => state(payload, meter).map(drop),
             Some(Topic::Edge { verb, device, .. }) => {
                 edge(payload, Walk { verb: Some(verb), is_node: device.is_none(), meter })
@@ -50,7 +50,7 @@ impl Format for Sparkplug {
         }
     }
 
-    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
+    fn decode(&self, topic: &str, payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
         let topic = topic.strip_prefix(CERTIFICATES).unwrap_or(topic);
         match Topic::parse(topic) {
             Ok(Topic::State) => return state(payload, meter),
@@ -61,8 +61,8 @@ impl Format for Sparkplug {
         Ok(sparkplug::decode(payload, meter)?)
     }
 
-    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, Misfit> {
-        let unfit = |error| Misfit::new("", format!("cannot be encoded: {error}"));
+    fn encode(&self, value: &Value, meter: &Meter) -> Result<Vec<u8>, ValidationError> {
+        let unfit = |error| ValidationError::new("", format!("cannot be encoded: {error}"));
         let payload = sparkplug::encode(value, meter).map_err(unfit)?;
         self.check("", &payload, meter).map(|()| payload)
     }
@@ -72,34 +72,39 @@ impl Format for Sparkplug {
         matches!(topic, Topic::Edge { verb: Verb::Birth, .. }).then(|| topic.certificate())?
     }
 
-    fn reads(&self, writer: &dyn Format) -> Reads {
+    fn reads(&self, writer: &dyn Format) -> CanRead {
         match is_format(writer) {
-            true => Reads::Yes,
-            false => Reads::No("only one of the two versions is Sparkplug B".to_owned()),
+            true => CanRead::Yes,
+            false => CanRead::No("only one of the two versions is Sparkplug B".to_owned()),
         }
     }
 }
 
 /// Validates and decodes a host application's STATE.
-fn state(payload: &[u8], meter: &Meter) -> Result<Value, Misfit> {
+fn state(payload: &[u8], meter: &Meter) -> Result<Value, ValidationError> {
     if payload.len() > STATE_BYTES_MAX {
-        return Err(Misfit::new("", format!("of a STATE is longer than {STATE_BYTES_MAX} bytes")));
+        return Err(ValidationError::new(
+            "",
+            format!("of a STATE is longer than {STATE_BYTES_MAX} bytes"),
+        ));
     }
     meter.step(8 * payload.len())?;
     let Ok(Value::Map(fields)) = Value::from_json(payload) else {
-        return Err(Misfit::new("", "of a STATE is not a JSON object"));
+        return Err(ValidationError::new("", "of a STATE is not a JSON object"));
     };
     match (fields.get("online"), fields.get("timestamp")) {
         (Some(Value::Bool(_)), Some(Value::Int(0..))) => Ok(Value::Map(fields)),
-        (None, _) => Err(Misfit::new("online", "is missing")),
-        (Some(Value::Bool(_)), None) => Err(Misfit::new("timestamp", "is missing")),
-        (Some(Value::Bool(_)), _) => Err(Misfit::new("timestamp", "is not a time in milliseconds")),
-        _ => Err(Misfit::new("online", "is not true or false")),
+        (None, _) => Err(ValidationError::new("online", "is missing")),
+        (Some(Value::Bool(_)), None) => Err(ValidationError::new("timestamp", "is missing")),
+        (Some(Value::Bool(_)), _) => {
+            Err(ValidationError::new("timestamp", "is not a time in milliseconds"))
+        }
+        _ => Err(ValidationError::new("online", "is not true or false")),
     }
 }
 
 /// Validates a message from, or a command for, an edge node or device.
-fn edge(payload: &[u8], walk: Walk) -> Result<(), Misfit> {
+fn edge(payload: &[u8], walk: Walk) -> Result<(), ValidationError> {
     let (mut fields, mut aliases) = (Fields::of(payload), Vec::new());
     let (mut has_timestamp, mut sequence, mut has_bd_seq, mut count) = (false, None, false, 0);
     while let Some(field) = walk.next(&mut fields)? {
@@ -120,21 +125,21 @@ fn edge(payload: &[u8], walk: Walk) -> Result<(), Misfit> {
     let Some(verb) = walk.verb else { return Ok(()) };
     let is_node_death = walk.is_node && verb == Verb::Death;
     if !has_timestamp && !is_node_death {
-        return Err(Misfit::new("timestamp", "is missing"));
+        return Err(ValidationError::new("timestamp", "is missing"));
     }
     match sequence {
         _ if is_node_death || verb == Verb::Command => {}
-        None => return Err(Misfit::new("seq", "is missing")),
-        Some(256..) => return Err(Misfit::new("seq", "is above the maximum of 255")),
+        None => return Err(ValidationError::new("seq", "is missing")),
+        Some(256..) => return Err(ValidationError::new("seq", "is above the maximum of 255")),
         Some(_) => {}
     }
     if walk.is_node && matches!(verb, Verb::Birth | Verb::Death) && !has_bd_seq {
-        return Err(Misfit::new("metrics", "has no metric with the name bdSeq"));
+        return Err(ValidationError::new("metrics", "has no metric with the name bdSeq"));
     }
     walk.meter.step(8 * aliases.len())?;
     aliases.sort_unstable();
     match aliases.array_windows().find(|[(one, _), (other, _)]| one == other) {
-        Some([(_, first), (_, second)]) => Err(Misfit::new(
+        Some([(_, first), (_, second)]) => Err(ValidationError::new(
             format!("metrics[{second}].alias"),
             format!("duplicates that of metrics[{first}]"),
         )),

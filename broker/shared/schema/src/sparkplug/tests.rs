@@ -6,7 +6,7 @@ use broker_sql::{Context, Message, Query};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Habits, Schema, Schemas, Verdict};
+use crate::{Disposition, PublishHistory, Schema, Schemas};
 
 const BD_SEQ: &str = r#"{"name":"bdSeq","datatype":4,"long_value":3}"#;
 const NBIRTH: &str = "spBv1.0/plant/NBIRTH/edge";
@@ -215,7 +215,7 @@ fn only_the_broker_keeps_sparkplug_births_and_only_those_that_it_delivers() {
         let judgement = checks.unwrap().judge(&message, &Context::default(), None);
         assert!(judgement.also.iter().all(|made| made.retain && made.payload == payload));
         let kept: Vec<_> = judgement.also.into_iter().map(|made| made.topic).collect();
-        (matches!(judgement.verdict, Verdict::Refuse(_)), kept)
+        (matches!(judgement.verdict, Disposition::Refuse(_)), kept)
     };
     let (good, bad) = (with_metrics(1, BD_SEQ), with_metrics(1, "{}"));
     for topic in [NBIRTH, DBIRTH] {
@@ -235,7 +235,7 @@ fn a_flagged_behaviour_neither_forges_a_sparkplug_certificate_nor_loses_a_birth(
         aware("spBv1.0/#", FailureAction::Flag, Kept("", vec![])).all()[0].spec().clone();
     spec.behaviour.messages_max = Some(1);
     let schemas = Schemas::new([Arc::new(Schema::compile(&spec).unwrap())]);
-    let (mut habits, payload) = (Habits::new(1), &with_metrics(1, BD_SEQ));
+    let (mut habits, payload) = (PublishHistory::new(1), &with_metrics(1, BD_SEQ));
     let certificate = format!("{CERTIFICATES}{NBIRTH}");
     let [first, second, forged] = [NBIRTH, NBIRTH, certificate.as_str()].map(|topic| {
         let message = Message { topic, payload, ..Message::default() };
@@ -243,7 +243,7 @@ fn a_flagged_behaviour_neither_forges_a_sparkplug_certificate_nor_loses_a_birth(
     });
     assert_eq!((first.is_flagged, first.also.len()), (false, 1));
     assert_eq!((second.is_flagged, second.also.len()), (true, 1));
-    assert!(matches!(forged.verdict, Verdict::Refuse(_)), "{forged:?}");
+    assert!(matches!(forged.verdict, Disposition::Refuse(_)), "{forged:?}");
 }
 
 #[test]

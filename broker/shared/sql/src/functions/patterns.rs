@@ -6,7 +6,7 @@ use crate::error::{Result, fail};
 use crate::jq::Program;
 use crate::limits::check_length;
 use crate::meter::{Buffer, Meter};
-use crate::pcre::{Found, Pcre};
+use crate::pcre::{Match, Pcre};
 
 pub(super) const TABLE: &[Function] = &[
     own("regex_match", 2..=2, |call| {
@@ -71,7 +71,7 @@ fn replace(call: &Call, pattern: &Pcre) -> Result<Value> {
 
 /// Expands a replacement: `&` is the match, and `\1`, `\g1` and `\g{1}` are groups. A backslash
 /// escapes any other character, including zero.
-fn expand<'a>(mut rest: &'a [u8], found: &Found<'a>, out: &mut Buffer) -> Result<()> {
+fn expand<'a>(mut rest: &'a [u8], found: &Match<'a>, out: &mut Buffer) -> Result<()> {
     out.meter.step(rest.len())?;
     loop {
         let piece;
@@ -89,7 +89,7 @@ fn expand<'a>(mut rest: &'a [u8], found: &Found<'a>, out: &mut Buffer) -> Result
 }
 
 /// Parses a group number followed by `close`. Returns the group's text and the remainder.
-fn group<'a>(found: &Found<'a>, text: &'a [u8], close: &[u8]) -> Result<(&'a [u8], &'a [u8])> {
+fn group<'a>(found: &Match<'a>, text: &'a [u8], close: &[u8]) -> Result<(&'a [u8], &'a [u8])> {
     let (digits, rest) =
         text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
     match String::from_utf8_lossy(digits).parse().ok().zip(rest.strip_prefix(close)) {

@@ -2,7 +2,7 @@
 
 use super::{Call, Function, own};
 use crate::error::{Result, fail};
-use crate::{Codecs, Coding, Value};
+use crate::{CodecCall, Codecs, Value};
 
 pub(super) const TABLE: &[Function] = &[
     own("schema_decode", 2..=3, |call| codecs(call)?.decode(&coding(call)?, call.bytes(1)?)),
@@ -21,8 +21,8 @@ fn codecs<'a>(call: &Call<'a>) -> Result<&'a dyn Codecs> {
     call.input.context.schemas.map_or_else(|| fail("schemas are not available in this context"), Ok)
 }
 
-fn coding<'a>(call: &'a Call) -> Result<Coding<'a>> {
-    Ok(Coding {
+fn coding<'a>(call: &'a Call) -> Result<CodecCall<'a>> {
+    Ok(CodecCall {
         schema: call.text(0)?,
         message: call.has(2).then(|| call.text(2)).transpose()?,
         topic: call.input.message.topic,

@@ -28,7 +28,7 @@ pub(crate) struct Pcre {
 }
 
 /// A match.
-pub(crate) struct Found<'a> {
+pub(crate) struct Match<'a> {
     pub(crate) whole: Range<usize>,
     text: &'a [u8],
     groups: &'a [usize],
@@ -62,14 +62,14 @@ impl Pcre {
         text: &'a [u8],
         from: usize,
         meter: &Meter,
-    ) -> Result<Option<Found<'a>>> {
+    ) -> Result<Option<Match<'a>>> {
         self.check(text)?;
         Ok(self.pattern.find(text, from, meter)?.and_then(|captures| {
             let mut whole = captures.get_group(0)?.range();
             if let Some(taken) = self.breaks.iter().find_map(|index| captures.get_group(*index)) {
                 whole.end = taken.start;
             }
-            Some(Found { whole, text, groups: &self.groups, captures })
+            Some(Match { whole, text, groups: &self.groups, captures })
         }))
     }
 
@@ -84,7 +84,7 @@ impl Pcre {
     }
 }
 
-impl<'a> Found<'a> {
+impl<'a> Match<'a> {
     /// The text of a group; empty if the group did not match or does not exist.
     pub(crate) fn group(&self, index: usize) -> &'a [u8] {
         let span = self.groups.get(index).and_then(|index| self.captures.get_group(*index));

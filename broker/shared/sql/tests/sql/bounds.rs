@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Barrier};
 
-use broker_sql::{Query, Reading, Template, Value, function_names};
+use broker_sql::{Query, SharedInput, Template, Value, function_names};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -52,7 +52,7 @@ fn results_cannot_grow_without_bound() {
 /// The outcome for one of so many rules.
 fn among(readers: usize, sql: &str, payload: &str) -> String {
     let (reading, message) =
-        (Arc::new(Reading::new(payload.len(), readers)), message(payload.as_bytes()));
+        (Arc::new(SharedInput::new(payload.len(), readers)), message(payload.as_bytes()));
     let query = match Query::parse(&format!("{sql} FROM 't'")) {
         Ok(query) => query,
         Err(error) => return format!("! {error}"),
@@ -105,7 +105,7 @@ fn rules_share_the_memory_of_a_message_and_small_objects_count_at_their_real_siz
 /// Beside a payload of 1 MiB and its JSON, 27 MiB are left. Each rule may take 5 MiB.
 #[test]
 fn only_as_many_rules_run_at_once_as_have_room_for_their_shares() {
-    let (reading, start, five) = (Reading::new(1 << 20, 40), Barrier::new(40), Barrier::new(5));
+    let (reading, start, five) = (SharedInput::new(1 << 20, 40), Barrier::new(40), Barrier::new(5));
     let [running, most] = [0, 0].map(AtomicUsize::new);
     let work = || {
         most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
@@ -123,7 +123,7 @@ fn only_as_many_rules_run_at_once_as_have_room_for_their_shares() {
 
 #[test]
 fn rules_that_share_a_reading_get_the_same_parsed_payload() {
-    let (reading, message) = (Arc::new(Reading::new(9, 2)), message(br#"{"a":[1]}"#));
+    let (reading, message) = (Arc::new(SharedInput::new(9, 2)), message(br#"{"a":[1]}"#));
     let path = Template::parse("${a}").unwrap().single().unwrap().clone();
     let selected = || {
         let query = Query::parse("SELECT payload.a AS a FROM 't'").unwrap();

@@ -1,6 +1,6 @@
 //! Tests of schema functions, transformations and the validation failure event.
 
-use broker_sql::{Codecs, Coding, EvalError, Meter, Query, Transform, Value};
+use broker_sql::{CodecCall, Codecs, EvalError, Meter, Query, Transform, Value};
 
 use crate::{CONTEXT, message, outcome, table, value};
 
@@ -9,7 +9,7 @@ use crate::{CONTEXT, message, outcome, table, value};
 pub(crate) struct OneSchema;
 
 impl Codecs for OneSchema {
-    fn decode(&self, coding: &Coding, payload: &[u8]) -> Result<Value, EvalError> {
+    fn decode(&self, coding: &CodecCall, payload: &[u8]) -> Result<Value, EvalError> {
         match (coding.schema, payload) {
             ("reading", &[8, number]) => {
                 let member = (coding.message.unwrap_or("t"), Ok(Value::Int(number.into())));
@@ -19,14 +19,14 @@ impl Codecs for OneSchema {
         }
     }
 
-    fn encode(&self, _: &Coding, value: &Value) -> Result<Vec<u8>, EvalError> {
+    fn encode(&self, _: &CodecCall, value: &Value) -> Result<Vec<u8>, EvalError> {
         match value {
             Value::Map(map) => Ok(vec![8, map["t"].to_json().parse().unwrap()]),
             _ => Err(EvalError::new("no map")),
         }
     }
 
-    fn check(&self, coding: &Coding, value: &Value) -> Result<bool, EvalError> {
+    fn check(&self, coding: &CodecCall, value: &Value) -> Result<bool, EvalError> {
         Ok(self.decode(coding, &value.to_bytes()).is_ok())
     }
 }

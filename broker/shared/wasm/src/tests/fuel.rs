@@ -1,7 +1,7 @@
 //! Tests of fuel, resumable calls, and memory and stack limits.
 
 use broker_extension::Hook::Publish;
-use broker_extension::{Answer, Field, Step};
+use broker_extension::{Field, HookOutput, Step};
 use test_kit::guest::Module;
 
 use super::{Bench, answer, assert_has, event, repeated, zeros};
@@ -9,7 +9,7 @@ use super::{Bench, answer, assert_has, event, repeated, zeros};
 /// The fuel of a call with this body.
 fn fuel(body: &str) -> u64 {
     let mut bench = Bench::with(Publish, &format!("{body} PASS"), "");
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(Answer::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
     bench.guest.fuel()
 }
 
@@ -32,7 +32,10 @@ fn a_call_in_slices_has_the_answer_and_the_fuel_of_a_whole_one() {
             }
             assert!(!bench.guest.is_ready());
         };
-        assert_eq!((ending.answer, message.text(Field::Payload)), (Ok(Answer::Pass), Some("300")));
+        assert_eq!(
+            (ending.answer, message.text(Field::Payload)),
+            (Ok(HookOutput::Pass), Some("300"))
+        );
         assert_eq!(bench.guest.fuel(), whole, "in slices of {slice}");
         assert!(steps >= whole / (slice + 1_200) - 1, "{steps} slices of {slice}");
     }
@@ -83,7 +86,7 @@ fn each_kind_of_endless_loop_is_confined_by_its_fuel() {
 #[test]
 fn memory_grows_to_its_limit_and_no_further() {
     let mut bench = Bench::with(Publish, "(memory.grow 1) PASS", "limits.memory_bytes = 131072");
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(Answer::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
     assert_has(
         bench.call(&mut event(Publish)).answer.unwrap_err().reveal(),
         "exceeded its 128 KiB of memory",

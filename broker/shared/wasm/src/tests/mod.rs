@@ -1,11 +1,11 @@
 //! Tests that run real modules on the real host, without a broker.
 
-mod answers;
 mod fuel;
+mod hook_output;
 mod modules;
+mod outbound_http;
 mod services;
 mod wasi;
-mod web;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use broker_admin_api::ExtensionLine;
 use broker_config::ExtensionSpec;
 use broker_extension::{
-    Answer, Attributes, Ending, Event, Field, Guest, Hook, Number, Outside, Setup,
+    Attributes, CallOutcome, Event, Field, Guest, Hook, HookOutput, HostEnv, Number, Setup,
 };
 use mqtt_protocol::codec::DecodeLimits;
 use test_kit::guest::hook;
@@ -26,7 +26,7 @@ struct World {
     now_ms: AtomicU64,
 }
 
-impl Outside for World {
+impl HostEnv for World {
     fn broker(&self) -> &str {
         "fleet-0"
     }
@@ -75,7 +75,7 @@ impl Bench {
 
     fn new(module: &[u8], keys: &str) -> Self {
         let mut this = Self::unstarted(module, keys).unwrap();
-        assert_eq!(this.call(&mut Event::new(Hook::Start)).answer, Ok(Answer::Pass));
+        assert_eq!(this.call(&mut Event::new(Hook::Start)).answer, Ok(HookOutput::Pass));
         this
     }
 
@@ -88,7 +88,7 @@ impl Bench {
         }
     }
 
-    fn call(&mut self, event: &mut Box<Event>) -> Ending {
+    fn call(&mut self, event: &mut Box<Event>) -> CallOutcome {
         self.guest.call(event, &mut |request| panic!("unexpected {request:?}"))
     }
 
@@ -113,7 +113,7 @@ fn event(which: Hook) -> Box<Event> {
 }
 
 /// The answer of a hook with this body.
-fn answer(which: Hook, body: &str, keys: &str) -> Result<Answer, String> {
+fn answer(which: Hook, body: &str, keys: &str) -> Result<HookOutput, String> {
     Bench::with(which, body, keys).call(&mut event(which)).answer.map_err(|why| why.reveal().into())
 }
 
@@ -126,7 +126,7 @@ fn telling(text: &str) -> String {
     )
 }
 
-fn told(ending: Ending) -> String {
+fn told(ending: CallOutcome) -> String {
     ending.answer.unwrap_err().reveal().split_once(" failed: ").unwrap().1.to_owned()
 }
 

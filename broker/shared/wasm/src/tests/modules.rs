@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker_config::ExtensionSpec;
 use broker_extension::abi::{IMPORTS, Verdict};
-use broker_extension::{Answer, Field, Hook, MODULE_BYTES_MAX, Number, rehearse};
+use broker_extension::{Field, Hook, HookOutput, MODULE_BYTES_MAX, Number, rehearse};
 use test_kit::guest::{self, Module, hook, padded, wasm};
 
 use super::{Bench, assert_has, event};
@@ -120,7 +120,11 @@ fn initialize_runs_before_start_and_both_have_more_fuel_than_a_hook() {
         .hook("start", &format!("{spin} (select PASS FAIL (i32.eq (global.get $n) 10000))"))
         .hook("publish", &format!("{spin} PASS"));
     let mut bench = Bench::new(&module.bytes(), "limits.fuel = 1000");
-    assert_eq!(bench.call(&mut event(Hook::Timer)).answer, Ok(Answer::Pass), "it has no such hook");
+    assert_eq!(
+        bench.call(&mut event(Hook::Timer)).answer,
+        Ok(HookOutput::Pass),
+        "it has no such hook"
+    );
     assert_has(
         bench.call(&mut event(Hook::Publish)).answer.unwrap_err().reveal(),
         "all its fuel of 1000",

@@ -1,7 +1,7 @@
 //! Tests of WASI imports, and of abort messages from language runtimes.
 
-use broker_extension::Answer;
 use broker_extension::Hook::Publish;
+use broker_extension::HookOutput;
 use test_kit::guest::Module;
 
 use super::{Bench, assert_has, event, repeated, telling, told};
@@ -45,12 +45,12 @@ fn printed_lines_go_to_the_log_if_that_is_granted_and_a_flood_is_only_counted() 
     let denied = ["the extension may not write to the log: set allow.log"];
     for (keys, lines) in [("allow.log = true", &["one", "two", "three"][..]), ("", &denied)] {
         let mut bench = bench(body, keys);
-        assert_eq!(bench.call(&mut event(Publish)).answer, Ok(Answer::Pass));
+        assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
         assert_eq!(bench.lines(), lines);
     }
     let flood = repeated(50, &format!("(drop (call $print 1 '{}'))", r"\0a".repeat(10))) + "PASS";
     let mut bench = bench(&flood, "allow.log = true");
-    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(Answer::Pass));
+    assert_eq!(bench.call(&mut event(Publish)).answer, Ok(HookOutput::Pass));
     assert_eq!(bench.setup.journal.tally(false).log_dropped, 400);
     assert!(bench.guest.fuel() > 500_000, "each line is paid for");
 }

@@ -7,7 +7,7 @@
 
 use std::sync::LazyLock;
 
-use broker_certificates::{Facts, Purpose, Trust, hosts, name, pem};
+use broker_certificates::{CertificateFields, Purpose, Trust, hosts, name, pem};
 use rustls_pki_types::CertificateDer;
 
 use super::Target;
@@ -34,18 +34,18 @@ const BETWEEN: &[u8] = b"\n\n\n";
 const BYTES_MAX: (usize, usize, usize) = (16 << 10, 256, 4 << 20);
 
 /// A certificate that `make.sh` has made.
-struct Made {
+struct Fixture {
     name: &'static str,
     /// The intermediates of a good one.
     needs: Option<Vec<&'static str>>,
     der: CertificateDer<'static>,
 }
 
-static MADE: LazyLock<Vec<Made>> = LazyLock::new(|| {
+static MADE: LazyLock<Vec<Fixture>> = LazyLock::new(|| {
     let read = |entry: &'static str| {
         let mut words = entry.lines().next()?.split(' ');
         let (der, _) = pem::blocks(entry.as_bytes()).ok()?.pop()?;
-        Some(Made { name: words.next()?, needs: words.next().map(|_| words.collect()), der })
+        Some(Fixture { name: words.next()?, needs: words.next().map(|_| words.collect()), der })
     };
     include_str!("certificates.pem").split("# ").filter_map(read).collect()
 });
@@ -82,7 +82,7 @@ fn chain(mut input: &[u8]) -> Vec<CertificateDer<'_>> {
     }
 }
 
-impl Made {
+impl Fixture {
     /// The bytes that its issuer has signed. Each is longer than 127 bytes.
     fn signed(&self) -> &[u8] {
         let header = |der: &[u8]| 2 + usize::from(der[1] & 0x7F);
@@ -101,7 +101,7 @@ impl Made {
 fn check(input: &[u8]) {
     let chain = chain(input);
     let (own, sent) = (&chain[0], &chain[1..]);
-    let now = Facts::of(&MADE[0].der).expect("it is a root").not_before + 86_400;
+    let now = CertificateFields::of(&MADE[0].der).expect("it is a root").not_before + 86_400;
     let is_sent = |name: &&str| {
         MADE.iter().any(|made| made.name == *name && sent.iter().any(|der| made.is(der)))
     };

@@ -17,8 +17,8 @@ use broker_core::codec::{DecodeLimits, Decoded, decode};
 use broker_core::topic::{TopicFilter, matches};
 use broker_core::types::{ProtocolVersion, QoS};
 use broker_extension::{
-    Answer, Attributes, Deed, Ending, Event, Field, Guest, Hook, Nowhere, Number, Outside, Program,
-    Response, Setup, Step,
+    Attributes, CallOutcome, Event, Field, Guest, Hook, HookOutput, HostEnv, Number, Program,
+    Response, Setup, SideEffect, Step, StubEnv,
 };
 
 use super::Target;
@@ -64,13 +64,13 @@ const HELD_BYTES_MAX: usize = 32 << 20;
 
 /// It counts the lines of the log, and the retained messages that were read without their grant.
 struct World {
-    nowhere: Nowhere,
+    nowhere: StubEnv,
     readable: Vec<String>,
     lines: AtomicUsize,
     forbidden: AtomicUsize,
 }
 
-impl Outside for World {
+impl HostEnv for World {
     fn broker(&self) -> &str {
         self.nowhere.broker()
     }
@@ -98,7 +98,7 @@ impl Outside for World {
 }
 
 /// One extension, and the client that it is called for.
-struct Trial {
+struct Harness {
     setup: Arc<Setup>,
     world: Arc<World>,
     attributes: Attributes,
@@ -110,17 +110,17 @@ fn check(input: &[u8]) {
     if input.starts_with(b"\0asm") {
         let Ok(program) = broker_wasm::load(input) else { return };
         for grants in [ALL_GRANTS, ""] {
-            Trial::new(grants, MODULE_FUEL).run(&*program, &[Some(Response::default())]);
+            Harness::new(grants, MODULE_FUEL).run(&*program, &[Some(Response::default())]);
         }
         return;
     }
     let head = input.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let trial = Trial::new(&String::from_utf8_lossy(head), SCRIPT_FUEL);
+    let trial = Harness::new(&String::from_utf8_lossy(head), SCRIPT_FUEL);
     let script = Script::parse(input, trial.setup.spec.allow.clone());
     trial.run(&script, &script.responses);
 }
 
-impl Trial {
+impl Harness {
     fn new(words: &str, fuel: u32) -> Self {
         let has = |word: &str| words.split(' ').any(|it| it == word);
         let list = |word: &str, entry: &str| Vec::from_iter(has(word).then(|| entry.to_owned()));
@@ -136,7 +136,7 @@ impl Trial {
             store_bytes: if has("store") { 1024 } else { 0 },
         };
         let world = Arc::new(World {
-            nowhere: Nowhere::at(0),
+            nowhere: StubEnv::at(0),
             readable: allow.retained.clone(),
             lines: AtomicUsize::new(0),
             forbidden: AtomicUsize::new(0),
@@ -201,7 +201,7 @@ impl Trial {
         guest: &mut Guest,
         event: &mut Box<Event>,
         responses: &[Option<Response>],
-    ) -> Option<Ending> {
+    ) -> Option<CallOutcome> {
         let (spec, mut fuel, mut requests) = (&self.setup.spec, SLICE_FUEL, 0);
         let fuel_max = u64::from(spec.limits.fuel);
         loop {
@@ -225,7 +225,7 @@ impl Trial {
         }
     }
 
-    fn check_ending(&self, event: &Event, Ending { answer, deeds }: &Ending) {
+    fn check_ending(&self, event: &Event, CallOutcome { answer, deeds }: &CallOutcome) {
         let (hook, allow) = (event.hook(), &self.setup.spec.allow);
         let before = self.event(hook);
         let is_kept = |field: &Field| event.get(*field) == before.get(*field);
@@ -239,31 +239,31 @@ impl Trial {
                 assert!(deeds.is_empty() && event.editor.is_none(), "{why}: {deeds:?}");
                 assert!(is_line(why.reveal(), 1024), "{why:?}");
             }
-            Ok(Answer::Pass) if hook.has_message() => {
+            Ok(HookOutput::Pass) if hook.has_message() => {
                 let topic = self.check_message(event);
                 assert!(matches("in/#", &topic) || is_among(&allow.publish, &topic), "{topic}");
             }
-            Ok(Answer::Pass) if matches!(hook, Hook::Subscribe | Hook::Unsubscribe) => {
+            Ok(HookOutput::Pass) if matches!(hook, Hook::Subscribe | Hook::Unsubscribe) => {
                 let filter = event.text(Field::Topic).expect("a filter is text");
                 assert!(TopicFilter::parse(filter, self.setup.limits.topic_levels_max).is_ok());
                 assert!(event.qos().is_some());
             }
-            Ok(Answer::Pass) => assert!(is_kept(&Field::Username)),
-            Ok(Answer::Refuse(code, why)) => {
+            Ok(HookOutput::Pass) => assert!(is_kept(&Field::Username)),
+            Ok(HookOutput::Refuse(code, why)) => {
                 assert!(code.is_error() && is_line(why.reveal(), 256), "{why:?}")
             }
-            Ok(Answer::Discard) => assert!(hook.has_message()),
-            Ok(Answer::Allow) => assert!(matches!(hook, Hook::Authenticate | Hook::Authorise)),
-            Ok(Answer::Challenge) => assert!(hook == Hook::Authenticate && self.has_method),
+            Ok(HookOutput::Discard) => assert!(hook.has_message()),
+            Ok(HookOutput::Allow) => assert!(matches!(hook, Hook::Authenticate | Hook::Authorise)),
+            Ok(HookOutput::Challenge) => assert!(hook == Hook::Authenticate && self.has_method),
         }
         assert!(deeds.len() <= if hook == Hook::Start { 0 } else { 64 }, "{} deeds", deeds.len());
         for deed in deeds {
             match deed {
-                Deed::Publish(message) => {
+                SideEffect::Publish(message) => {
                     assert!(is_among(&allow.publish, &self.check_message(message)), "{message:?}");
                     assert!(hook != Hook::Deliver && !self.is_fed, "it could feed itself");
                 }
-                Deed::Disconnect(_) => assert!(allow.disconnect),
+                SideEffect::Disconnect(_) => assert!(allow.disconnect),
             }
         }
     }

@@ -10,7 +10,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{DecodeLimits, Decoded, ReasonCode, Sender, decode, encode};
 use broker_core::engine::{
-    AuthOutcome, AuthProof, AutoSubscription, ClaimOutcome, CommitOutcome, ConnectionOrigin,
+    AuthMethod, AuthOutcome, AutoSubscription, ClaimOutcome, CommitOutcome, ConnectionOrigin,
     DelayedLimits, Effect, Engine, EngineConfig, ExchangeOutcome, ListenerRates,
 };
 use broker_core::interest::Destination;
@@ -332,7 +332,7 @@ impl Driver {
             Effect::Authenticate { connection, request } => {
                 let username = request.username;
                 let outcome = match is_good {
-                    true => AuthOutcome::Accepted { username, proof: AuthProof::None },
+                    true => AuthOutcome::Accepted { username, proof: AuthMethod::None },
                     false => AuthOutcome::Refused { reason_code: ReasonCode::NotAuthorized },
                 };
                 engine.authenticated(now, connection, outcome);

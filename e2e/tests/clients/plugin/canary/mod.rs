@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
-use e2e::browser::Browser;
+use e2e::console_client::Browser;
 use e2e::device::{Device, Identity};
 use e2e::local::LocalUp;
-use e2e::program::{eventually, run};
+use e2e::subprocess::{eventually, run};
 use serde_json::{Value, json};
 
 use self::failures::{Failure, Servers};

@@ -49,7 +49,7 @@ pub(super) const ROOT_CA: &str = "ca.crt";
 const PEER_CA: &str = "peer-ca.crt";
 const SERVER_CA: &str = "server-ca.crt";
 const AUTHORITY: &str = "authority.json";
-/// The entry with the spec that was last accepted ([`super::super::accepted`]).
+/// The entry with the spec that was last accepted ([`super::super::accepted_spec`]).
 pub const ACCEPTED: &str = "accepted.json";
 
 pub(super) fn build(cluster: &ValidatedCluster, facts: &BuildFacts) -> ConfigMap {

@@ -28,7 +28,7 @@ mod build_test;
 
 pub use config_map::{ACCEPTED, TrustAnchors};
 pub(super) use peer_discovery::TOKEN_FOLDER;
-pub use peer_discovery::{PeerDiscoveryRights, has_token};
+pub use peer_discovery::{PeerDiscoveryRbac, has_token};
 pub use requests::has_default_requests;
 pub(crate) use security::pod_security;
 
@@ -41,7 +41,7 @@ pub struct BuildFacts {
     pub configuration: Configuration,
     /// The certificates that brokers and devices trust.
     pub trust: TrustAnchors,
-    /// The accepted spec, as serialised by [`super::accepted::record`].
+    /// The accepted spec, as serialised by [`super::accepted_spec::record`].
     pub accepted: String,
     /// The volume size in the existing StatefulSet, whose claim templates are immutable.
     pub existing_volume_size: Option<String>,
@@ -55,7 +55,7 @@ pub struct ClusterResources {
     /// The brokers' ServiceAccount. Its only permissions are those of `peer_discovery`.
     pub service_account: ServiceAccount,
     /// The RBAC objects for peer discovery; `None` if brokers need no API access.
-    pub peer_discovery: Option<PeerDiscoveryRights>,
+    pub peer_discovery: Option<PeerDiscoveryRbac>,
     /// Configuration and trust anchors.
     pub config_map: ConfigMap,
     /// The headless Service for peer discovery.

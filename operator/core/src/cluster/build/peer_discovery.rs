@@ -22,7 +22,7 @@ const TOKEN_SECONDS: i64 = 3_607;
 
 /// The RBAC objects that let brokers read EndpointSlices.
 #[derive(Clone, Debug, PartialEq)]
-pub struct PeerDiscoveryRights {
+pub struct PeerDiscoveryRbac {
     /// The Role that grants read access.
     pub role: Role,
     /// Binds the Role to the brokers' ServiceAccount.
@@ -30,7 +30,7 @@ pub struct PeerDiscoveryRights {
 }
 
 /// `None` unless brokers discover peers through the API server.
-pub(super) fn build(cluster: &ValidatedCluster) -> Option<PeerDiscoveryRights> {
+pub(super) fn build(cluster: &ValidatedCluster) -> Option<PeerDiscoveryRbac> {
     if cluster.discovery != Discovery::Kubernetes {
         return None;
     }
@@ -59,7 +59,7 @@ pub(super) fn build(cluster: &ValidatedCluster) -> Option<PeerDiscoveryRights> {
             api_group: None,
         }]),
     };
-    Some(PeerDiscoveryRights { role, binding })
+    Some(PeerDiscoveryRbac { role, binding })
 }
 
 /// Whether a pod uses API server discovery, and so needs the Role until it is deleted.

@@ -4,7 +4,7 @@ use super::*;
 use crate::codec::ReasonCode;
 use crate::engine::SessionsOutcome;
 use crate::state::streams::{GroupSpec, GroupStart};
-use crate::state::{GroupStatus, ReadingOperation};
+use crate::state::{ConsumerOperation, GroupStatus};
 use crate::types::NodeId;
 
 pub(super) const GROUP: &str = "$share/g/$stream/s/#";
@@ -160,13 +160,13 @@ fn a_rewound_group_runs_again_and_a_deleted_one_sends_its_members_away() {
     rig.append("t/a", 0..2);
     let member = rig.reader(with_window(connect("a"), 1), GROUP, AtLeastOnce);
     rig.append("t/a", 2..4);
-    rig.commit(&Operation::Reading(ReadingOperation::Rewind {
+    rig.commit(&Operation::Reading(ConsumerOperation::Rewind {
         stream: "s",
         group: "g",
         offset: 1,
     }));
     assert_eq!(rig.consume(member), [2, 1, 2, 3]);
-    rig.commit(&Operation::Reading(ReadingOperation::DeleteGroup { stream: "s", group: "g" }));
+    rig.commit(&Operation::Reading(ConsumerOperation::DeleteGroup { stream: "s", group: "g" }));
     assert!(rig.is_closed(member) && rig.store().stream_groups("s").is_empty());
 }
 

@@ -1,9 +1,9 @@
 //! Stream reader tests. The stream `s` stores `t/#`, `out/#` and `m/#`; payloads are numbers.
 
+mod acl;
 mod groups;
 mod load;
 mod replay;
-mod rights;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::codec::packet::{Connect, Packet};
 use crate::codec::{DecodeLimits, Decoded, Sender, decode};
 use crate::engine::{Engine, EngineConfig};
 use crate::feed::FeedSpec;
+use crate::message_store::{FileRange, Sink, Source};
 use crate::state::feeds::FeedOperation;
 use crate::state::streams::{StreamOperation, StreamSpec};
 use crate::state::{Operation, ReplicatedSnapshot};
-use crate::stored::{FileRange, Sink, Source};
 use crate::types::{ConnectionId, QoS};
 
 const FIRST: &str = "$stream/s/@first/#";

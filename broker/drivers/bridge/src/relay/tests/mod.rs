@@ -3,7 +3,7 @@
 use broker_config::{BridgeSpec, BridgeTopic, Direction};
 use broker_core::codec::UserProperties;
 use broker_core::codec::packet::Publish;
-use broker_core::feed::{Accepted, FeedError, Publication, Stamp};
+use broker_core::feed::{FeedError, Publication, PublishOutcome, Stamp};
 use mqtt_client::ProtocolVersion::V5;
 
 mod profiles;
@@ -59,7 +59,7 @@ impl Rig<'_> {
     fn reconnect(&mut self, session_present: bool) {
         self.relay.disconnected(self.now, None);
         self.out.clear();
-        self.relay.connected(self.now, Far { site: 2, session_present, ..self.relay.far });
+        self.relay.connected(self.now, RemoteBroker { site: 2, session_present, ..self.relay.far });
         self.relay.has_read_until(self.now);
     }
 
@@ -111,7 +111,7 @@ impl Rig<'_> {
     }
 
     /// Answers the next batch. Returns its topics, and the actions of its dead letters.
-    fn commit(&mut self, outcome: Result<Accepted, FeedError>) -> Vec<String> {
+    fn commit(&mut self, outcome: Result<PublishOutcome, FeedError>) -> Vec<String> {
         let batch = self.relay.next_batch(self.now).unwrap();
         self.relay.published(self.now, outcome.map(|answer| vec![answer; batch.len()]));
         self.now = self.now.plus(RETRY_MILLISECONDS);
@@ -126,7 +126,7 @@ fn an_incoming_message_is_acknowledged_only_when_the_disk_has_taken_it() {
         assert_eq!(rig.commit(Err(FeedError::DiskFull)), ["here/a"]);
         assert!(rig.written().is_empty());
         assert!(rig.relay.report().error.unwrap().contains("disk"));
-        assert_eq!(rig.commit(Ok(Accepted::Yes)), ["here/a"]);
+        assert_eq!(rig.commit(Ok(PublishOutcome::Yes)), ["here/a"]);
         assert_eq!(rig.written(), ["PubAck 7"]);
         assert_eq!(rig.relay.report().error, None);
     });
@@ -139,7 +139,7 @@ fn a_repeated_message_of_qos_2_waits_for_its_first_copy() {
         rig.reconnect(true);
         rig.hear_publish(7, QoS::ExactlyOnce, true);
         assert!(rig.written().is_empty());
-        assert_eq!(rig.commit(Ok(Accepted::Yes)), ["here/a"]);
+        assert_eq!(rig.commit(Ok(PublishOutcome::Yes)), ["here/a"]);
         assert_eq!(rig.written(), ["PubRec 7"]);
     });
 }
@@ -150,7 +150,7 @@ fn a_refused_message_leaves_the_feed_only_when_its_dead_letter_is_stored() {
         rig.queue(1, "here/a", QoS::AtLeastOnce, None);
         assert_eq!(rig.written(), ["there/a"]);
         rig.hear(&[0x40, 3, 0, 2, 0x99]);
-        for (answer, settled) in [(Accepted::NoFeed, &[][..]), (Accepted::Yes, &[1])] {
+        for (answer, settled) in [(PublishOutcome::NoFeed, &[][..]), (PublishOutcome::Yes, &[1])] {
             assert_eq!(rig.commit(Ok(answer)), [OUT]);
             rig.written();
             assert_eq!(rig.relay.settled, settled);
@@ -171,7 +171,7 @@ fn far_side(rig: &mut Rig<'_>, closes: bool, takes: impl Fn(&str) -> bool) -> Ve
             let ([high, low], is_taken) =
                 (publish.packet_id.unwrap().get().to_be_bytes(), takes(publish.topic));
             if closes && !is_taken {
-                rig.relay.disconnected(rig.now, Some(&Broken::Stuck));
+                rig.relay.disconnected(rig.now, Some(&LinkError::Stuck));
                 rig.reconnect(true);
                 break;
             }
@@ -212,7 +212,7 @@ fn a_run_of_messages_that_the_far_side_never_takes_does_not_block_those_behind_i
         connected(|rig| {
             queue_all(rig, &["bad", "bad", "bad", "bad", "a", "b"]);
             assert_eq!(far_side(rig, closes, |topic| topic != "there/bad"), ["there/a", "there/b"]);
-            assert_eq!(rig.commit(Ok(Accepted::Yes)), [OUT; 4]);
+            assert_eq!(rig.commit(Ok(PublishOutcome::Yes)), [OUT; 4]);
         });
     }
 }
@@ -309,7 +309,7 @@ fn notes_choose_the_way_and_expired_messages_are_counted() {
         rig.queue(2, "as/given", QoS::AtMostOnce, Some(DIRECT));
         rig.queue(3, "here/b", QoS::AtMostOnce, Some(OUT));
         rig.queue(4, "there/c", QoS::AtMostOnce, Some(IN));
-        assert_eq!(rig.commit(Ok(Accepted::Yes)), ["here/c"]);
+        assert_eq!(rig.commit(Ok(PublishOutcome::Yes)), ["here/c"]);
         assert_eq!(rig.written(), ["as/given", "there/b"]);
         assert_eq!((rig.relay.settled.len(), rig.relay.report().skipped), (4, 1));
     });
@@ -334,7 +334,7 @@ fn an_unanswered_ping_ends_the_connection() {
         assert_eq!(rig.written(), ["c0"]);
         assert!(matches!(
             rig.relay.write(rig.now.plus_seconds(60), &mut rig.out),
-            Err(Broken::Silent)
+            Err(LinkError::Silent)
         ));
     });
 }
@@ -359,20 +359,21 @@ fn a_path_ends_at_a_known_place_or_at_its_limit_but_not_for_another_payload() {
         let pairs = [("dunlin-path", path)];
         let mut publish = plain("a", payload, QoS::AtMostOnce, false);
         publish.properties.user_properties = UserProperties::from_pairs(&pairs);
-        loops::cross(&publish, from, to)
+        loop_detection::cross(&publish, from, to)
     };
     let path =
         (0..8).fold(String::new(), |path, at| cross(&path, b"ask", at, at + 1).ok().unwrap());
-    assert!(matches!(cross(&path, b"ask", 8, 0), Err(Halt::Skip)));
-    assert!(matches!(cross(&path, b"ask", 8, 9), Err(Halt::Refuse(_))));
+    assert!(matches!(cross(&path, b"ask", 8, 0), Err(NotForwarded::Skip)));
+    assert!(matches!(cross(&path, b"ask", 8, 9), Err(NotForwarded::Refuse(_))));
     assert!(cross(&path, b"answer", 8, 0).is_ok());
 }
 
 #[test]
 fn equal_messages_in_a_pair_or_a_chain_are_no_ring() {
-    use loops::Passage::{In, Original, Through};
+    use loop_detection::Crossing::{In, Original, Through};
     for (first, repeated) in [(Original, Original), (Original, In), (Through, Through)] {
-        let (mut rings, publish) = (Rings::default(), plain("a", b"on", QoS::AtMostOnce, false));
+        let (mut rings, publish) =
+            (LoopDetector::default(), plain("a", b"on", QoS::AtMostOnce, false));
         for passage in [first].into_iter().chain([repeated; 100]) {
             assert!(rings.pass(Millis(0), &publish, passage).is_ok());
         }

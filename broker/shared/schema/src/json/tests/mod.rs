@@ -1,16 +1,16 @@
 //! Tests of the JSON Schema format through its crate-internal interface.
 
 mod bounds;
-mod mistakes;
+mod compile_errors;
 mod payloads;
 mod versions;
 
 use broker_config::SchemaText;
 use broker_sql::Meter;
 
-use crate::format::{Format, Mistake};
+use crate::format::{CompileError, Format};
 
-fn compiled(source: &str) -> Result<Box<dyn Format>, Mistake> {
+fn compiled(source: &str) -> Result<Box<dyn Format>, CompileError> {
     super::compile(&SchemaText { source: source.into(), file: None })
 }
 

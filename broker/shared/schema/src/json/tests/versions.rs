@@ -1,13 +1,13 @@
 //! Compatibility tests. Each row has the reader, the writer and the expected result.
 
 use super::{compiled, table};
-use crate::format::Reads;
+use crate::format::CanRead;
 
 fn answer(row: &[&str]) -> String {
     match compiled(row[0]).unwrap().reads(&*compiled(row[1]).unwrap()) {
-        Reads::Yes => "yes".into(),
-        Reads::Perhaps(why) => format!("perhaps: {}", why.split(", ").next().unwrap()),
-        Reads::No(why) => format!("no: {why}"),
+        CanRead::Yes => "yes".into(),
+        CanRead::Perhaps(why) => format!("perhaps: {}", why.split(", ").next().unwrap()),
+        CanRead::No(why) => format!("no: {why}"),
     }
 }
 
@@ -54,5 +54,5 @@ fn a_new_optional_field_and_an_unknown_effect_are_warnings() {
 #[test]
 fn another_format_is_not_read() {
     let other = crate::sparkplug::compile(&broker_config::SparkplugSchema {}).unwrap();
-    assert!(matches!(compiled("{}").unwrap().reads(&*other), Reads::No(_)));
+    assert!(matches!(compiled("{}").unwrap().reads(&*other), CanRead::No(_)));
 }

@@ -1,0 +1,335 @@
+//! The cluster-wide Raft group, which replicates policy, retained messages and durable sessions.
+//!
+//! Runs on the cluster thread. Only an explicit [`RaftGroup::bootstrap`] or [`RaftGroup::restore`]
+//! creates a cluster; a node with an empty disk waits to be added.
+
+mod chunk_repair;
+mod config;
+mod disk_pressure;
+mod encoding;
+mod feature_level;
+mod joint_consensus;
+mod log_store;
+mod log_tail;
+mod maintenance;
+mod membership;
+mod network;
+mod policy_barrier;
+mod proposal_stats;
+mod proposals;
+mod proposer;
+mod read_lease;
+mod record_edits;
+mod restore;
+mod service;
+mod sessions;
+mod snapshot_builder;
+mod snapshot_timing;
+mod start;
+mod state_machine;
+mod status;
+mod type_config;
+mod wills;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::cluster_state::{Command, RetainedLimits, RetainedStore, SharedSecret};
+use broker_core::engine::CommitLevel;
+use broker_core::state::{ReplicatedState, SessionLimits};
+use broker_core::types::{Millis, NodeId};
+use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver;
+use openraft::{AsyncRuntime, Instant};
+use tokio::sync::watch;
+
+pub use config::{RaftConfig, RaftStartError, RaftTiming};
+pub use membership::MembershipError;
+pub use policy_barrier::LEADERLESS_MILLIS_MAX;
+pub use proposal_stats::ProposalStats;
+pub use proposals::{COMMAND_BYTES_MAX, PROPOSE_TIMEOUT, ProposeError, Proposed};
+pub use restore::{CheckError, CheckedState, StateCopy};
+pub use sessions::{SessionEvents, SessionUpdates, SessionsProposed};
+pub use start::{RaftParts, node_of_log};
+pub use state_machine::AppliedPolicy;
+pub use status::{GroupStatus, RaftMember, RaftPhase, RaftRole};
+
+use super::environment::{Environment, GroupLog, PeerLinks, Process};
+use feature_level::{FeatureLevel, MembershipLock};
+use log_store::LogStore;
+use policy_barrier::PolicyBarrier;
+use proposals::{InstantOf, ProposalQueue};
+use read_lease::ReadLeases;
+use service::LeaderContact;
+use sessions::SessionProposer;
+use state_machine::StateMachine;
+use type_config::Raft;
+
+/// Polling interval while waiting for a status.
+const STATUS_POLL: Duration = Duration::from_millis(50);
+
+/// Timeout for the leadership transfer at shutdown.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Maximum wait for the validation of wills and delayed messages.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The current term and leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Leadership {
+    /// The term, which has at most one leader.
+    pub term: u64,
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+}
+
+/// A node's handle to the Raft group. Cheap to clone.
+#[derive(Clone)]
+pub struct RaftGroup<E: Environment = Process> {
+    raft: Raft<E>,
+    links: E::Links,
+    log: LogStore<E>,
+    writer: E::Log,
+    messages: E::Messages,
+    machine: StateMachine<E>,
+    proposals: ProposalQueue<E>,
+    session_proposer: SessionProposer<E>,
+    leadership: watch::Receiver<Leadership>,
+    heard: LeaderContact<E>,
+    heard_within: Duration,
+    views: ReadLeases<E>,
+    is_view_followed: bool,
+    steps: MembershipLock,
+    level: Arc<FeatureLevel<E>>,
+    enforced: Arc<PolicyBarrier<E>>,
+    clock: E::Clock,
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Commits a command within [`PROPOSE_TIMEOUT`], forwarding it to the leader if necessary. It
+    /// is queued immediately, so a node's proposals commit in call order. Dropping the future does
+    /// not cancel the command.
+    ///
+    /// # Errors
+    /// `Unavailable` and `TimedOut` without a quorum, `Overloaded`, `TooLong`.
+    pub fn propose(
+        &self,
+        command: &Command,
+    ) -> impl Future<Output = Result<Proposed, ProposeError>> + Send + use<E> {
+        self.proposals.propose(command)
+    }
+
+    /// Like [`Self::propose`], for durable session operations. They are also queued in call order.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub fn propose_sessions(
+        &self,
+        now: Millis,
+        operations: Bytes,
+    ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
+        self.session_proposer.propose(now, operations, false)
+    }
+
+    /// Like [`Self::propose_sessions`], but [`CommitLevel::Later`] operations wait briefly to share a log
+    /// entry.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub fn propose_operations(
+        &self,
+        now: Millis,
+        operations: Bytes,
+        reach: CommitLevel,
+    ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
+        self.session_proposer.propose(now, operations, reach == CommitLevel::Later)
+    }
+
+    /// The data directory's start counter for this process.
+    #[must_use]
+    pub const fn process_start(&self) -> u64 {
+        self.session_proposer.start()
+    }
+
+    /// The limits of durable sessions that this node's proposals carry.
+    #[must_use]
+    pub const fn session_limits(&self) -> SessionLimits {
+        self.session_proposer.limits
+    }
+
+    /// The limits of retained messages that this node's log entries carry.
+    #[must_use]
+    pub fn retained_limits(&self) -> RetainedLimits {
+        self.level.retained_limits
+    }
+
+    /// Statistics of this node's proposals.
+    #[must_use]
+    pub fn proposal_stats(&self) -> &ProposalStats {
+        self.proposals.stats()
+    }
+
+    /// Waits until this node has applied a log entry.
+    pub async fn applied_here(&self, log_index: u64) {
+        self.machine.applied().reached(log_index).await;
+    }
+
+    /// Waits until every node has applied a log entry or lost its read lease. An unresponsive node
+    /// delays this by one second.
+    pub async fn applied_everywhere(&self, log_index: u64) {
+        let here = self.applied_here(log_index);
+        futures::future::join(here, self.views.applied_by_others(log_index)).await;
+    }
+
+    /// Waits up to three seconds for pending wills and delayed messages to be validated.
+    pub async fn verdicts_applied(&self) {
+        let state = self.state();
+        let Some((_, last)) = state.unjudged_numbers() else { return };
+        let are_judged = || state.unjudged_numbers().is_none_or(|(first, _)| first > last);
+        let _ =
+            E::Runtime::timeout(VERDICT_TIMEOUT, self.machine.applied().until(are_judged)).await;
+    }
+
+    /// This node's identity.
+    #[must_use]
+    pub fn node_id(&self) -> NodeId {
+        self.links.node_id()
+    }
+
+    /// The replicated state as of the last applied entry; may be read from any thread.
+    #[must_use]
+    pub fn state(&self) -> Arc<ReplicatedState> {
+        self.machine.state()
+    }
+
+    /// The queued messages.
+    #[must_use]
+    pub const fn messages(&self) -> &Arc<crate::storage::Segments> {
+        &self.machine.segments
+    }
+
+    /// Watches whether disk space is so low that optional proposals should be rejected.
+    #[must_use]
+    pub fn is_disk_low(&self) -> watch::Receiver<bool> {
+        self.writer.is_disk_low()
+    }
+
+    /// The cluster's secret, once it has one; may be read from any thread.
+    #[must_use]
+    pub fn secret(&self) -> SharedSecret {
+        self.machine.secret()
+    }
+
+    /// The effects of applied entries on local workers.
+    #[must_use]
+    pub fn session_events(&self) -> Arc<SessionEvents> {
+        self.machine.session_events()
+    }
+
+    /// The group as this node sees it now.
+    #[must_use]
+    pub fn status(&self) -> GroupStatus {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let within = self.heard_within;
+        GroupStatus::read(&metrics, within, |leader| {
+            let leads = !self.is_view_followed || self.views.leads(leader, within);
+            leads && self.heard.is_recent(leader, within)
+        })
+    }
+
+    /// Watches the current leader.
+    #[must_use]
+    pub fn leadership(&self) -> watch::Receiver<Leadership> {
+        self.leadership.clone()
+    }
+
+    /// Watches the applied policy.
+    #[must_use]
+    pub fn policy(&self) -> watch::Receiver<AppliedPolicy> {
+        self.machine.watch_policy()
+    }
+
+    /// Watches the cluster's feature level.
+    #[must_use]
+    pub fn feature_level(&self) -> watch::Receiver<u16> {
+        self.machine.watch_feature_level()
+    }
+
+    /// On the leader, raises the feature level without waiting for the periodic check.
+    pub async fn raise_level_if_due(&self) {
+        self.level.raise_if_due().await;
+    }
+
+    /// The retained messages as of the last applied entry; may be read from any thread.
+    #[must_use]
+    pub fn retained(&self) -> Arc<RetainedStore> {
+        self.machine.retained()
+    }
+
+    /// Waits until the status satisfies `is_met`; false when it has not within `timeout`.
+    pub async fn wait_for(&self, timeout: Duration, is_met: impl Fn(&GroupStatus) -> bool) -> bool {
+        let mut metrics = self.raft.metrics();
+        let until = InstantOf::<E>::now() + timeout;
+        while !is_met(&self.status()) {
+            let left = until.saturating_duration_since(InstantOf::<E>::now());
+            if left.is_zero() {
+                return false;
+            }
+            // Link changes do not update the metrics, so poll as well.
+            let pause = E::Runtime::timeout(left.min(STATUS_POLL), metrics.changed());
+            let _ = pause.await;
+        }
+        true
+    }
+
+    /// Waits for a fatal Raft error (a disk failure or a bug) and returns it. The broker must then
+    /// stop, because it cannot uphold its guarantees.
+    pub async fn failure(&self) -> String {
+        // The full metrics would wake this thread on every log entry. The server metrics channel
+        // also closes whenever Raft stops.
+        let mut server = self.raft.server_metrics();
+        while server.changed().await.is_ok() {}
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(fatal) => fatal.to_string(),
+            Ok(()) => "it has panicked".to_owned(),
+        }
+    }
+
+    /// Stops without notifying peers, like a crash, but flushes queued writes. Used in tests and
+    /// after a disk failure.
+    pub async fn abandon(&self) {
+        if self.raft.shutdown().await.is_err() {
+            tracing::error!("the Raft task panicked");
+        }
+        let writer = self.writer.clone();
+        let closed = E::blocking(move || {
+            writer.close();
+            Ok(())
+        });
+        if closed.await.is_err() {
+            tracing::error!("cannot close the write-ahead log");
+        }
+    }
+
+    /// Shuts down gracefully: transfers leadership, stops, and flushes queued writes. The links
+    /// must still be up.
+    pub async fn shutdown(&self) {
+        let status = self.status();
+        if status.role == RaftRole::Leader && self.best_successor(&status).is_some() {
+            let this = self.links.node_id();
+            match self.transfer_leader(None).await {
+                Ok(to) => {
+                    let is_handed_over = |status: &GroupStatus| {
+                        status.role != RaftRole::Leader
+                            && status.leader.is_some_and(|leader| leader != this)
+                    };
+                    if !self.wait_for(TRANSFER_TIMEOUT, is_handed_over).await {
+                        tracing::warn!(node_id = %to, "leadership transfer timed out");
+                    }
+                }
+                Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
+            }
+        }
+        self.abandon().await;
+    }
+}

@@ -1,0 +1,148 @@
+//! Waits until the workers of all members enforce a policy.
+//!
+//! A disconnected member may be down, or partitioned with its clients. The wait lasts until it must
+//! have fenced itself, measured from the loss of the link, so only changes in that window are
+//! delayed.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use broker_core::types::NodeId;
+use openraft::{AsyncRuntime, Instant};
+use tokio::sync::watch;
+
+use super::network::kind;
+use super::proposals::InstantOf;
+use super::read_lease::numbers;
+use super::{RaftGroup, STATUS_POLL};
+use crate::environment::{Environment, PeerLinks, spawn};
+use crate::link_types::LinkEvent;
+use crate::replier::Replier;
+use broker_process::sync::lock;
+
+/// How long a node keeps serving without a leader, in milliseconds. Longer than an election.
+pub const LEADERLESS_MILLIS_MAX: u64 = 5_000;
+
+/// Time for a fenced node to notice it and to disconnect its clients.
+const FENCING: Duration = Duration::from_millis(500);
+
+/// Maximum time that a peer's request is held. The peer then retries.
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
+
+/// Maximum lost links tracked. The oldest is evicted.
+const LOST_MAX: usize = 256;
+
+/// The hub's report.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Report {
+    serial: Option<u64>,
+    has_served: bool,
+}
+
+/// This node's progress, and the times at which it lost its peers.
+pub(super) struct PolicyBarrier<E: Environment> {
+    report: watch::Sender<Report>,
+    /// Only the cluster thread touches it.
+    promised: AtomicU64,
+    started: InstantOf<E>,
+    lost: Mutex<BTreeMap<NodeId, InstantOf<E>>>,
+}
+
+impl<E: Environment> Default for PolicyBarrier<E> {
+    fn default() -> Self {
+        let started = InstantOf::<E>::now();
+        Self {
+            report: watch::Sender::default(),
+            promised: AtomicU64::new(0),
+            started,
+            lost: Mutex::default(),
+        }
+    }
+}
+
+impl<E: Environment> PolicyBarrier<E> {
+    pub(super) fn link_event(&self, event: &LinkEvent) {
+        let LinkEvent::Down { node, .. } = event else { return };
+        let mut lost = lock(&self.lost);
+        lost.insert(*node, InstantOf::<E>::now());
+        if lost.len() > LOST_MAX {
+            let oldest = lost.values().copied().min();
+            lost.retain(|_, at| Some(*at) != oldest);
+        }
+    }
+
+    /// Handles [`kind::ENFORCED`]. The body is an eight-byte serial.
+    pub(super) fn answer(self: &Arc<Self>, body: &[u8], replier: Replier) {
+        let Some([serial]) = numbers(body) else {
+            return replier.fail("a serial must be eight bytes: run the same version");
+        };
+        let has_served = self.report.borrow().has_served;
+        if !has_served {
+            // A node that is still joining has no clients, so a promise is enough.
+            self.promised.fetch_max(serial, Ordering::Relaxed);
+            return replier.reply(&[]);
+        }
+        let this = Arc::clone(self);
+        spawn::<E>(async move {
+            if E::Runtime::timeout(ANSWER_WITHIN, this.reached(serial)).await.is_ok() {
+                replier.reply(&[]);
+            } else {
+                replier.fail("this broker does not enforce the policy yet");
+            }
+        });
+    }
+
+    async fn reached(&self, serial: u64) -> bool {
+        self.report.subscribe().wait_for(|report| report.serial >= Some(serial)).await.is_ok()
+    }
+
+    fn lost_for(&self, node: NodeId) -> Duration {
+        lock(&self.lost).get(&node).unwrap_or(&self.started).elapsed()
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Called by the hub with the serial that all workers enforce, and its readiness.
+    pub fn set_enforced(&self, serial: Option<u64>, is_open: bool) {
+        self.enforced.report.send_if_modified(|report| {
+            let next = Report { serial, has_served: report.has_served || is_open };
+            std::mem::replace(report, next) != next
+        });
+    }
+
+    /// The serial that all workers of this node enforce; `None` before the first.
+    pub fn enforced_serial(&self) -> Option<u64> {
+        self.enforced.report.borrow().serial
+    }
+
+    /// The lowest policy serial under which the hub may accept clients.
+    pub fn promised_serial(&self) -> u64 {
+        self.enforced.promised.load(Ordering::Relaxed)
+    }
+
+    /// Waits for all members, and returns the names of those that did not confirm the serial.
+    pub async fn enforced_everywhere(&self, serial: u64) -> Vec<String> {
+        let patience = self.heard_within + Duration::from_millis(LEADERLESS_MILLIS_MAX) + FENCING;
+        let asked = self.status().members.into_iter().map(|member| async move {
+            let confirms =
+                E::Runtime::timeout(patience, self.confirms(member.node, serial, patience));
+            (!confirms.await.unwrap_or(false)).then_some(member.name)
+        });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    async fn confirms(&self, node: NodeId, serial: u64, patience: Duration) -> bool {
+        if node == self.links.node_id() {
+            return self.enforced.reached(serial).await;
+        }
+        while self.links.is_live(node) || self.enforced.lost_for(node) < patience {
+            if self.links.request(node, kind::ENFORCED, &serial.to_le_bytes()).await.is_ok() {
+                return true;
+            }
+            E::Runtime::sleep(STATUS_POLL).await;
+        }
+        false
+    }
+}

@@ -1,0 +1,338 @@
+//! Read leases, which bound the staleness of a node's replica.
+//!
+//! A message without durable subscribers is acknowledged without the Raft log. That is safe only if
+//! the replica contains every acknowledged subscription. SUBACK therefore waits until each member
+//! has applied the subscription, or for [`APPLIED_TIMEOUT`], while a lease from the leader lasts
+//! only the shorter [`VIEW_MILLIS_MAX`]. By the time SUBACK is sent, a partitioned node's lease has
+//! expired and it proposes all messages.
+//!
+//! The leader tracks its leases and does not wait for members without one, so a failed broker does
+//! not delay SUBACK.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use broker_core::state::ReplicatedState;
+use broker_core::types::{Millis, NodeId};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::ReadPolicy;
+use openraft::{AsyncRuntime, Instant};
+use serde::{Deserialize, Serialize};
+
+use super::encoding::{decode_form, encode_form};
+use super::network::kind;
+use super::proposals::InstantOf;
+use super::service::LeaderContact;
+use super::sessions::AppliedIndex;
+use super::type_config::Raft;
+use crate::environment::{Environment, PeerLinks, WallClock, spawn};
+use crate::link_types::LinkError;
+use crate::replier::Replier;
+use broker_process::sync::lock;
+
+/// Maximum wait for a member to apply a committed entry. After that it counts as down, as it does
+/// for subscription interest.
+pub(super) const APPLIED_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Read lease duration in milliseconds, from the confirmed point in time.
+pub(super) const VIEW_MILLIS_MAX: u64 = 800;
+
+/// Lease renewal interval. Several renewals can be lost before a lease expires.
+const ASK_PAUSE: Duration = Duration::from_millis(150);
+
+/// Interval between checks that the leader has a quorum.
+const TOUCH_PAUSE: Duration = Duration::from_millis(500);
+
+/// Timeout for that check, which may outlast a lease on a slow network.
+const TOUCH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Timeout for a lease renewal.
+const ASK_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The response of a node that is not a leader with a confirmed quorum. Peers match this text.
+const NOT_LEADING: &str = "this broker does not lead the cluster";
+
+/// Why a read lease is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Unconfirmed {
+    /// This node is not a leader with a confirmed quorum.
+    NotLeading,
+    /// The requesting node is not a member.
+    NotMember(NodeId),
+}
+
+impl fmt::Display for Unconfirmed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotLeading => f.write_str(NOT_LEADING),
+            Self::NotMember(node) => {
+                write!(f, "node {node} is not a member of this cluster: add it first")
+            }
+        }
+    }
+}
+
+/// A lease grant: a replica with this entry is current as of the request, minus the age of the
+/// leader's last quorum acknowledgement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Confirmation {
+    log_index: u64,
+    silent_millis: u32,
+}
+
+/// The leases that this node has granted as leader.
+#[derive(Debug)]
+struct Confirmed<E: Environment> {
+    term: u64,
+    /// When this node first saw itself leading this term. Earlier leaders' leases are unknown.
+    since: InstantOf<E>,
+    nodes: BTreeMap<NodeId, InstantOf<E>>,
+}
+
+/// Grants and renews read leases. Clones share state.
+#[derive(Debug, Clone)]
+pub(super) struct ReadLeases<E: Environment> {
+    raft: Raft<E>,
+    links: E::Links,
+    applied: Arc<AppliedIndex>,
+    confirmed: Arc<Mutex<Option<Confirmed<E>>>>,
+    /// The last node to confirm that it is leader with a quorum.
+    leads: LeaderContact<E>,
+}
+
+impl<E: Environment> ReadLeases<E> {
+    pub(super) fn new(raft: Raft<E>, links: E::Links, applied: Arc<AppliedIndex>) -> Self {
+        Self { raft, links, applied, confirmed: Arc::default(), leads: LeaderContact::default() }
+    }
+
+    /// Checks that the leader has a quorum, until Raft stops. A leader in the same minority
+    /// partition still sends heartbeats.
+    pub(super) async fn stay_in_touch(self) {
+        loop {
+            if self.raft.metrics().borrow_watched().running_state.is_err() {
+                return;
+            }
+            let this = self.links.node_id();
+            let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId);
+            let mut pause = ASK_PAUSE;
+            if let Some(leader) = leader.filter(|leader| *leader != this) {
+                let asked = self.links.request(leader, kind::CONFIRM, &[]);
+                let leads = match E::Runtime::timeout(TOUCH_TIMEOUT, asked).await {
+                    Ok(Ok(_)) => true,
+                    // Other errors mean an older version without this request, or a leader refusing
+                    // a non-member.
+                    Ok(Err(LinkError::Refused { reason, .. })) => reason != NOT_LEADING,
+                    Ok(Err(_)) | Err(_) => false,
+                };
+                if leads {
+                    self.leads.note(leader);
+                    pause = TOUCH_PAUSE;
+                }
+            }
+            E::Runtime::sleep(pause).await;
+        }
+    }
+
+    /// Whether `node` was the last to confirm its leadership, at most `within` ago.
+    pub(super) fn leads(&self, node: NodeId, within: Duration) -> bool {
+        self.leads.is_recent(node, within)
+    }
+
+    /// Renews the replica's read lease until Raft stops.
+    pub(super) async fn follow(self, clock: E::Clock, state: Arc<ReplicatedState>) {
+        loop {
+            E::Runtime::sleep(ASK_PAUSE).await;
+            if self.raft.metrics().borrow_watched().running_state.is_err() {
+                return;
+            }
+            let asked = clock.now();
+            let Some(confirmation) = self.ask(ASK_TIMEOUT).await else { continue };
+            let reached = self.applied.reached(confirmation.log_index);
+            let time = Duration::from_millis(VIEW_MILLIS_MAX);
+            if E::Runtime::timeout(time, reached).await.is_ok() {
+                let as_of = asked.0.saturating_sub(u64::from(confirmation.silent_millis));
+                state.confirm_until(Millis(as_of + VIEW_MILLIS_MAX));
+            }
+        }
+    }
+
+    /// Waits until every entry committed before the call is applied. Waits indefinitely without a
+    /// leader.
+    pub(super) async fn catch_up(&self) {
+        loop {
+            match self.ask(TOUCH_TIMEOUT).await {
+                Some(confirmation) => return self.applied.reached(confirmation.log_index).await,
+                None => E::Runtime::sleep(ASK_PAUSE).await,
+            }
+        }
+    }
+
+    async fn ask(&self, within: Duration) -> Option<Confirmation> {
+        let leader = self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)?;
+        if leader == self.links.node_id() {
+            return self.confirm(leader).await.ok();
+        }
+        let answer = self.links.request(leader, kind::CONFIRM, &[]);
+        let answer = E::Runtime::timeout(within, answer).await.ok()?.ok()?;
+        decode_form("confirmation", &answer).ok()
+    }
+
+    /// On the leader: returns the index that a node must apply to be current.
+    async fn confirm(&self, node: NodeId) -> Result<Confirmation, Unconfirmed> {
+        let linearizer = self.raft.get_read_linearizer(ReadPolicy::LeaseRead).await;
+        let linearizer = linearizer.map_err(|_| Unconfirmed::NotLeading)?;
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let membership = &metrics.membership_config;
+        membership.get_node(&node.0).ok_or(Unconfirmed::NotMember(node))?;
+        // A quorum of one needs no messages, so nothing refreshes its time.
+        let this = metrics.id;
+        let silent = match membership.voter_ids().all(|voter| voter == this) {
+            true => Duration::ZERO,
+            false => metrics.last_quorum_acked.ok_or(Unconfirmed::NotLeading)?.elapsed(),
+        };
+        self.with_confirmed(metrics.current_term, |confirmed| {
+            confirmed.nodes.insert(node, InstantOf::<E>::now());
+        });
+        let silent_millis = u32::try_from(silent.as_millis()).unwrap_or(u32::MAX);
+        Ok(Confirmation { log_index: linearizer.read_log_id().index(), silent_millis })
+    }
+
+    /// Handles [`kind::CONFIRM`].
+    pub(super) fn answer_confirm(&self, from: NodeId, replier: Replier) {
+        let views = self.clone();
+        spawn::<E>(async move {
+            match views.confirm(from).await.map(|confirmation| encode_form(&confirmation)) {
+                Ok(Ok(body)) => replier.reply(&body),
+                Ok(Err(error)) => replier.fail(&error.to_string()),
+                Err(unconfirmed) => replier.fail(&unconfirmed.to_string()),
+            }
+        });
+    }
+
+    /// Handles [`kind::APPLIED`] (an eight-byte index), with the requester's timeout.
+    pub(super) fn answer_applied(&self, body: &[u8], replier: Replier) {
+        let Some([log_index]) = numbers(body) else {
+            return replier.fail("an index must be eight bytes: run the same version");
+        };
+        let applied = Arc::clone(&self.applied);
+        spawn::<E>(async move {
+            let reached = applied.reached(log_index);
+            match E::Runtime::timeout(APPLIED_TIMEOUT, reached).await {
+                Ok(()) => replier.reply(&[]),
+                Err(_) => replier.fail("this broker has not applied the entry in time"),
+            }
+        });
+    }
+
+    /// Handles [`kind::APPLIED_BY`]: an index and a node ID, eight bytes each.
+    pub(super) fn answer_applied_by(&self, body: &[u8], replier: Replier) {
+        let Some([log_index, node]) = numbers(body) else {
+            return replier
+                .fail("index and node ID must be eight bytes each: run the same version");
+        };
+        let views = self.clone();
+        spawn::<E>(async move {
+            match views.outlast(NodeId(node), log_index).await {
+                Some(()) => replier.reply(&[]),
+                None => replier.fail(NOT_LEADING),
+            }
+        });
+    }
+
+    fn with_confirmed<T>(&self, term: u64, act: impl FnOnce(&mut Confirmed<E>) -> T) -> T {
+        let mut confirmed = lock(&self.confirmed);
+        confirmed.take_if(|confirmed| confirmed.term != term);
+        let new = || Confirmed { term, since: InstantOf::<E>::now(), nodes: BTreeMap::new() };
+        act(confirmed.get_or_insert_with(new))
+    }
+
+    /// Waits until the node applies the entry or its lease expires. `None` unless this is the
+    /// leader.
+    async fn outlast(&self, node: NodeId, log_index: u64) -> Option<()> {
+        let term = self.raft.is_leader().then(|| self.raft.metrics().borrow_watched().current_term);
+        let last = self.with_confirmed(term?, |confirmed| {
+            confirmed.nodes.get(&node).copied().unwrap_or(confirmed.since)
+        });
+        let left = APPLIED_TIMEOUT.saturating_sub(last.elapsed());
+        let until = InstantOf::<E>::now() + left;
+        if !left.is_zero() && !self.has_applied(node, log_index, until).await {
+            E::Runtime::sleep_until(until).await;
+        }
+        Some(())
+    }
+
+    /// Whether a connected node confirms applying an entry within [`APPLIED_TIMEOUT`].
+    pub(super) async fn has_applied_soon(&self, node: NodeId, log_index: u64) -> bool {
+        self.has_applied(node, log_index, InstantOf::<E>::now() + APPLIED_TIMEOUT).await
+    }
+
+    /// Waits for a connected node to apply an entry; false unless it confirms in time.
+    async fn has_applied(&self, node: NodeId, log_index: u64, until: InstantOf<E>) -> bool {
+        let asked = self.links.request(node, kind::APPLIED, &log_index.to_le_bytes());
+        matches!(E::Runtime::timeout_at(until, asked).await, Ok(Ok(_)))
+    }
+
+    /// Waits until every other node has applied an entry or has no valid read lease.
+    pub(super) async fn applied_by_others(&self, log_index: u64) {
+        let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
+        let mut nodes = self.links.live();
+        {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let members = metrics.membership_config.nodes();
+            nodes.extend(members.map(|(node, _)| NodeId(*node)));
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes.retain(|node| *node != self.links.node_id());
+        let all = nodes.into_iter().map(|node| self.applied_by(node, log_index, until));
+        futures::future::join_all(all).await;
+    }
+
+    pub(super) async fn applied_by(&self, node: NodeId, log_index: u64, until: InstantOf<E>) {
+        if self.has_applied(node, log_index, until).await {
+            return;
+        }
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let leader = metrics.current_leader.map(NodeId);
+        let is_over = match leader {
+            Some(leader) if leader == self.links.node_id() => {
+                self.outlast(node, log_index).await.is_some()
+            }
+            Some(leader) if leader != node => {
+                let body = [log_index.to_le_bytes(), node.0.to_le_bytes()].concat();
+                let asked = self.links.request(leader, kind::APPLIED_BY, &body);
+                matches!(E::Runtime::timeout_at(until, asked).await, Ok(Ok(_)))
+            }
+            _ => false,
+        };
+        if !is_over {
+            tracing::debug!(node_id = %node, log_index, "peer is lagging or down");
+            E::Runtime::sleep_until(until).await;
+        }
+    }
+}
+
+/// Parses exactly `N` eight-byte integers.
+pub(super) fn numbers<const N: usize>(body: &[u8]) -> Option<[u64; N]> {
+    let (numbers, rest) = body.as_chunks::<8>();
+    let numbers: [[u8; 8]; N] = numbers.try_into().ok()?;
+    rest.is_empty().then(|| numbers.map(u64::from_le_bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_holds_as_many_numbers_as_are_asked_for_or_none() {
+        let body = [7u64.to_le_bytes(), 9u64.to_le_bytes()].concat();
+        assert_eq!(numbers(&body), Some([7, 9]));
+        assert_eq!(numbers(&body[..8]), Some([7]));
+        assert_eq!(numbers::<1>(&body), None);
+        assert_eq!(numbers::<2>(&body[..15]), None);
+        assert_eq!(numbers::<1>(&[]), None);
+    }
+}

@@ -1,0 +1,74 @@
+//! Raft support for record edits: linearisable reads, the audit trail and writer fairness.
+//!
+//! An edit fails if another was committed since it was planned. A busy leader would always win that
+//! race, so new edits wait for conflicted ones, which every node learns of from the log.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use broker_core::cluster_state::EditId;
+use broker_core::types::Millis;
+use broker_records::audit::Trail;
+use openraft::AsyncRuntime;
+use tokio::sync::{Mutex, MutexGuard, watch};
+
+use super::{PROPOSE_TIMEOUT, ProposeError, RaftGroup};
+use crate::environment::{Environment, WallClock};
+
+/// Maximum wait for conflicted edits, whose writers may have given up.
+const YIELD_MAX: Duration = Duration::from_millis(500);
+
+/// Maximum conflicted edits to wait for. Exceeding it clears the list.
+const OVERTAKEN_MAX: usize = 64;
+
+/// Orders the edits of one node.
+#[derive(Debug, Default)]
+pub(super) struct EditQueue {
+    here: Mutex<()>,
+    overtaken: watch::Sender<BTreeSet<EditId>>,
+}
+
+impl EditQueue {
+    pub(super) fn overtaken(&self, id: EditId) {
+        self.overtaken.send_modify(|edits| {
+            if edits.len() >= OVERTAKEN_MAX {
+                edits.clear();
+            }
+            edits.insert(id);
+        });
+    }
+
+    pub(super) fn applied(&self, id: EditId) {
+        self.overtaken.send_if_modified(|edits| edits.remove(&id));
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Waits for earlier local edits, and for conflicted edits from any node.
+    pub async fn turn_to_edit(&self) -> MutexGuard<'_, ()> {
+        let turns = &self.machine.turns;
+        let turn = turns.here.lock().await;
+        let mut overtaken = turns.overtaken.subscribe();
+        let done = async { drop(overtaken.wait_for(BTreeSet::is_empty).await) };
+        if E::Runtime::timeout(YIELD_MAX, done).await.is_err() {
+            turns.overtaken.send_modify(BTreeSet::clear);
+        }
+        turn
+    }
+
+    /// Waits until this node has applied every entry committed before the call.
+    pub async fn catch_up(&self) -> Result<(), ProposeError> {
+        let caught_up = E::Runtime::timeout(PROPOSE_TIMEOUT, self.views.catch_up());
+        caught_up.await.map_err(|_| ProposeError::Unavailable)
+    }
+
+    /// Watches the applied audit trail.
+    pub fn trail(&self) -> watch::Receiver<Trail> {
+        self.machine.trail.subscribe()
+    }
+
+    /// The timestamp for changes.
+    pub fn now(&self) -> Millis {
+        self.clock.now()
+    }
+}

@@ -1,0 +1,230 @@
+//! Proposes durable session operations, and collects their effects for the local workers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use broker_core::cluster_state::{Command, Outcome};
+use broker_core::state::{
+    BatchOrigin, Drops, LiveMessage, OperationOutcome, Ready, SessionBatch, SessionLimits,
+};
+use broker_core::types::{ClientId, Millis, NodeId};
+use bytes::Bytes;
+use tokio::sync::{Notify, oneshot};
+
+use super::proposals::{ProposalQueue, ProposeError};
+use crate::environment::Environment;
+use broker_process::sync::lock;
+
+/// Proposes this process's durable session operations in order.
+#[derive(Clone)]
+pub(super) struct SessionProposer<E: Environment> {
+    node: NodeId,
+    start: u64,
+    pub(super) limits: SessionLimits,
+    queue: ProposalQueue<E>,
+    batches: Arc<Mutex<Batches>>,
+}
+
+/// Batch sequence numbers. Batches are queued in sequence order.
+#[derive(Default)]
+struct Batches {
+    last: u64,
+    /// Batches without a result yet.
+    open: BTreeSet<u64>,
+}
+
+/// Settles a batch on completion or cancellation. Until then, the replicated state keeps the
+/// outcomes of all later batches.
+struct OpenBatch {
+    batches: Arc<Mutex<Batches>>,
+    seq: u64,
+}
+
+impl Drop for OpenBatch {
+    fn drop(&mut self) {
+        lock(&self.batches).open.remove(&self.seq);
+    }
+}
+
+/// Committed operations.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionsProposed {
+    /// The outcome of each operation, in order.
+    pub outcomes: Vec<OperationOutcome>,
+    /// The log entry that they were part of.
+    pub log_index: u64,
+}
+
+impl<E: Environment> SessionProposer<E> {
+    pub(super) fn new(
+        node: NodeId,
+        start: u64,
+        limits: SessionLimits,
+        queue: ProposalQueue<E>,
+    ) -> Self {
+        Self { node, start, limits, queue, batches: Arc::default() }
+    }
+
+    /// This process's start counter.
+    pub(super) const fn start(&self) -> u64 {
+        self.start
+    }
+
+    /// Queues operations immediately and resolves to their outcomes. Non-urgent ones are batched.
+    pub(super) fn propose(
+        &self,
+        now: Millis,
+        operations: Bytes,
+        can_wait: bool,
+    ) -> impl Future<Output = Result<SessionsProposed, ProposeError>> + Send + use<E> {
+        let mut batches = lock(&self.batches);
+        batches.last += 1;
+        let seq = batches.last;
+        batches.open.insert(seq);
+        let settled = batches.open.first().copied().unwrap_or(seq);
+        let origin = BatchOrigin { node: self.node, start: self.start, seq, settled };
+        let batch = SessionBatch { origin, now, limits: self.limits, operations };
+        // Queue under the lock, to preserve sequence order.
+        let proposed = self.queue.propose_when(&Command::Sessions(batch), can_wait);
+        drop(batches);
+        let open = OpenBatch { batches: Arc::clone(&self.batches), seq };
+        async move {
+            let proposed = proposed.await;
+            drop(open);
+            let proposed = proposed?;
+            match proposed.outcome {
+                Outcome::Sessions { outcomes } => {
+                    Ok(SessionsProposed { outcomes, log_index: proposed.log_index })
+                }
+                other => {
+                    let reason = format!("unexpected outcome {other:?}");
+                    Err(ProposeError::Invalid { reason })
+                }
+            }
+        }
+    }
+}
+
+/// Buffers the effects of applied entries until the hub passes them to the workers.
+#[derive(Debug, Default)]
+pub struct SessionEvents {
+    waiting: Mutex<SessionUpdates>,
+    wake: Notify,
+    pub(super) transit: super::wills::WillsInTransit,
+}
+
+/// Updates for the workers. Bounded by the locally connected sessions, and by the wills applied
+/// before the hub next runs on the same thread.
+#[derive(Debug, Default)]
+pub struct SessionUpdates {
+    /// Sessions with something to send, by worker.
+    pub ready: BTreeMap<u8, BTreeSet<ClientId>>,
+    /// Messages for subscribers outside the replicated state.
+    pub live: Vec<LiveMessage>,
+    /// To be dropped when a worker has routed these and all earlier messages.
+    pub routed: Vec<oneshot::Sender<()>>,
+    /// To be dropped when the hub has also forwarded them.
+    pub echoes: Vec<oneshot::Sender<()>>,
+    /// Dropped messages.
+    pub drops: Drops,
+    /// A snapshot has replaced the state: every session may have something to send.
+    pub is_everything: bool,
+}
+
+impl SessionEvents {
+    pub(super) fn sessions_ready(&self, node: NodeId, start: u64, sessions: Vec<Ready>) {
+        let mut waiting = lock(&self.waiting);
+        for Ready { holder, client_id } in sessions {
+            if holder.node == node && holder.start == start {
+                waiting.ready.entry(holder.worker).or_default().insert(client_id);
+            }
+        }
+        if !waiting.ready.is_empty() {
+            self.wake.notify_one();
+        }
+    }
+
+    pub(super) fn live(&self, message: LiveMessage) {
+        lock(&self.waiting).live.push(message);
+        self.wake.notify_one();
+    }
+
+    /// Waits until a worker has routed the messages of all entries that are applied here.
+    pub async fn routed(&self) {
+        let (sender, dropped) = oneshot::channel();
+        lock(&self.waiting).routed.push(sender);
+        self.wake.notify_one();
+        let _ = dropped.await;
+    }
+
+    /// As [`Self::routed`], and until those messages are on the links to the peers.
+    pub(super) async fn echo(&self) {
+        let (sender, dropped) = oneshot::channel();
+        lock(&self.waiting).echoes.push(sender);
+        self.wake.notify_one();
+        let _ = dropped.await;
+    }
+
+    pub(super) fn dropped(&self, more: Drops) {
+        let drops = &mut lock(&self.waiting).drops;
+        drops.queue_full += more.queue_full;
+        drops.publish_denied += more.publish_denied;
+        drops.expired += more.expired;
+        drops.dropping.extend(more.dropping);
+        drops.list(more.undelivered);
+        self.wake.notify_one();
+    }
+
+    pub(super) fn everything(&self) {
+        lock(&self.waiting).is_everything = true;
+        self.wake.notify_one();
+    }
+
+    /// Waits for updates. Cancel-safe.
+    pub async fn wait(&self) {
+        self.wake.notified().await;
+    }
+
+    /// Takes the pending updates.
+    #[must_use]
+    pub fn take(&self) -> SessionUpdates {
+        std::mem::take(&mut *lock(&self.waiting))
+    }
+}
+
+/// Index of the last applied entry. Waiters are woken in FIFO order.
+#[derive(Debug, Default)]
+pub(super) struct AppliedIndex {
+    log_index: AtomicU64,
+    changed: Notify,
+}
+
+impl AppliedIndex {
+    pub(super) fn get(&self) -> u64 {
+        self.log_index.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set(&self, log_index: u64) {
+        self.log_index.store(log_index, Ordering::Release);
+        self.changed.notify_waiters();
+    }
+
+    /// Waits until an entry is applied here.
+    pub(super) async fn reached(&self, log_index: u64) {
+        self.until(|| self.log_index.load(Ordering::Acquire) >= log_index).await;
+    }
+
+    /// Waits until the applied entries meet a condition.
+    pub(super) async fn until(&self, is_met: impl Fn() -> bool) {
+        loop {
+            let mut changed = std::pin::pin!(self.changed.notified());
+            // Register before checking, so that no wake-up is missed.
+            changed.as_mut().enable();
+            if is_met() {
+                return;
+            }
+            changed.await;
+        }
+    }
+}

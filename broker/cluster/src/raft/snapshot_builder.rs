@@ -1,0 +1,81 @@
+//! Writes a Raft snapshot to disk while entries continue to be applied.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::cluster_state::StateSnapshot;
+use openraft::{AsyncRuntime, RaftSnapshotBuilder};
+
+use super::encoding::encode;
+use super::state_machine::{Growth, StateMachine};
+use super::type_config::{Snapshot, SnapshotMeta, TypeConfig};
+use crate::environment::{Environment, SnapshotStorage};
+use crate::storage::{SnapshotContent, Watermark, into_io, is_full};
+
+/// Retry delay after a snapshot fails on a full disk.
+const FULL_PAUSE: Duration = Duration::from_secs(2);
+
+/// A snapshot whose state has been captured, but not yet encoded or written.
+pub(super) struct SnapshotBuilder<E: Environment> {
+    pub(super) machine: StateMachine<E>,
+    /// The entries that this snapshot will make superfluous.
+    pub(super) replaced: Growth,
+    pub(super) meta: SnapshotMeta,
+    /// Dropped on the writing thread, because it may hold the last reference to a lot of data.
+    pub(super) state: Option<StateSnapshot>,
+    pub(super) moment: Watermark,
+}
+
+impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E>> for SnapshotBuilder<E> {
+    type SnapshotData = SnapshotContent;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        let built = self.build().await;
+        self.machine.snapshot_ended();
+        self.machine.state().streams().look_for_damage();
+        built
+    }
+}
+
+impl<E: Environment> SnapshotBuilder<E> {
+    async fn build(&mut self) -> io::Result<Snapshot> {
+        let content = self.write().await?;
+        let snapshot = Snapshot { meta: self.meta.clone(), snapshot: content.clone() };
+        let _file = self.machine.file.lock().await;
+        if self.machine.newest_snapshot() > self.meta.last_log_id {
+            return Ok(snapshot);
+        }
+        let (last, bytes) = (self.meta.last_log_id.map(|last| last.index), content.range().bytes());
+        let segments = Arc::clone(&self.machine.segments);
+        E::blocking(move || segments.commit(&content)).await?;
+        self.machine.replace_snapshot(snapshot.clone(), self.replaced);
+        tracing::info!(log_index = last, bytes, "snapshot written");
+        Ok(snapshot)
+    }
+
+    /// Writes the state to a temporary file. Waits while the disk is full, because only a snapshot
+    /// allows the log to be purged.
+    async fn write(&mut self) -> io::Result<SnapshotContent> {
+        let mut has_told = false;
+        while let Some(state) = self.state.take() {
+            let (machine, meta, moment) = (self.machine.clone(), encode(&self.meta)?, self.moment);
+            let written = E::blocking(move || {
+                let file = machine.store.begin(machine.group, &meta).map_err(into_io);
+                match file.and_then(|file| machine.segments.write_snapshot(&state, moment, file)) {
+                    Err(error) if is_full(&error) => Ok(Err(state)),
+                    written => written.map(Ok),
+                }
+            });
+            match written.await? {
+                Ok(content) => return Ok(content),
+                Err(state) => self.state = Some(state),
+            }
+            if !std::mem::replace(&mut has_told, true) {
+                tracing::warn!("not enough disk space for a snapshot: waiting");
+            }
+            E::Runtime::sleep(FULL_PAUSE).await;
+        }
+        Err(io::Error::other("the snapshot is already written"))
+    }
+}

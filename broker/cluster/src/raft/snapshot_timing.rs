@@ -1,0 +1,235 @@
+//! Decides when to snapshot and purge the Raft log. openraft's own policy counts only entries.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use broker_core::cluster_state::Feature;
+use openraft::AsyncRuntime;
+use openraft::async_runtime::WatchReceiver;
+
+use super::log_store::LogStore;
+use super::state_machine::{Growth, StateMachine};
+use super::type_config::Raft;
+use crate::environment::{Environment, GroupLog};
+
+/// Log growth that triggers a snapshot. These bytes must be replayed on restart.
+const SNAPSHOT_BYTES: u64 = 64 << 20;
+
+/// Log size above which snapshotted entries are not kept for lagging followers.
+const KEPT_BYTES_MAX: u64 = 2 * SNAPSHOT_BYTES;
+
+/// Replaces both thresholds while the disk is nearly full.
+const SCARCE_BYTES: u64 = 4 << 20;
+
+/// Approximate snapshot size of a session, excluding its messages.
+const SESSION_BYTES: u64 = 256;
+
+/// Maximum snapshot overhead per queued message, when stored by reference and inline.
+const LINK_BYTES: u64 = 16;
+const RECORD_BYTES: u64 = 40;
+
+/// The snapshot size of a stream chunk, in message references.
+const LINKS_PER_CHUNK: u64 = 4;
+
+/// Overhead per log entry.
+const ENTRY_BYTES: u64 = 128;
+
+/// A snapshot walks all queued messages, so the log may grow by this for each.
+const LOG_BYTES_PER_MESSAGE: u64 = 48;
+
+/// A follower that falls behind a purge must copy all segments, so the leader first lets the log
+/// grow to this fraction of their size.
+const SEGMENTS_PER_LOG: u64 = 4;
+
+/// Interval between log size checks. Ten times shorter during a snapshot.
+const SNAPSHOT_CHECK: Duration = Duration::from_millis(500);
+
+/// The inputs of snapshot scheduling.
+#[derive(Debug, Clone, Copy, Default)]
+struct SnapshotInputs {
+    growth: Growth,
+    /// Entry count that triggers a snapshot of a small state.
+    snapshot_entries: u64,
+    log_bytes: u64,
+    segment_bytes: u64,
+    queued_messages: u64,
+    queued_bytes: u64,
+    /// Peak queued bytes since the last snapshot.
+    queued_bytes_peak: u64,
+    is_disk_low: bool,
+    is_compacting: bool,
+    /// The last entry of the slowest follower, on a leader.
+    slowest: Option<u64>,
+}
+
+impl SnapshotInputs {
+    /// Keeps a snapshot's cost comparable to the space that it frees.
+    fn is_snapshot_due(&self) -> bool {
+        let Growth { entries, bytes, snapshot_bytes, is_snapshot_being_made, .. } = self.growth;
+        let delivered = self.queued_bytes_peak.saturating_sub(self.queued_bytes);
+        let freed = delivered.min(self.segment_bytes);
+        let cost = snapshot_bytes / 2 + self.queued_messages * LOG_BYTES_PER_MESSAGE;
+        let is_log_long = (entries >= self.snapshot_entries || bytes >= SNAPSHOT_BYTES)
+            && bytes + entries * ENTRY_BYTES >= cost;
+        let are_queues_halved = freed >= SNAPSHOT_BYTES.max(cost) && delivered > self.queued_bytes;
+        let is_scarce =
+            self.is_disk_low && (bytes >= SCARCE_BYTES || freed >= SCARCE_BYTES.max(cost));
+        !is_snapshot_being_made
+            && (is_log_long || are_queues_halved || is_scarce || self.is_compacting)
+    }
+
+    /// The index to purge up to, retaining `kept_entries` for slightly lagging followers.
+    fn cut(&self, kept_entries: u64) -> Option<u64> {
+        let kept_max = if self.is_disk_low { SCARCE_BYTES } else { KEPT_BYTES_MAX };
+        let kept_entries = if self.log_bytes > kept_max { 0 } else { kept_entries };
+        let cut = self.growth.snapshot_index?.checked_sub(kept_entries)?;
+        let covered_bytes = self.log_bytes.saturating_sub(self.growth.bytes);
+        let waits = !self.is_disk_low && covered_bytes < self.segment_bytes / SEGMENTS_PER_LOG;
+        Some(self.slowest.filter(|_| waits).map_or(cut, |slowest| slowest.min(cut)))
+    }
+}
+
+/// Takes snapshots, purges the log and removes unreferenced segments.
+pub(super) async fn make_snapshots<E: Environment>(
+    raft: Raft<E>,
+    machine: StateMachine<E>,
+    log: LogStore<E>,
+    writer: E::Log,
+    timing: super::RaftTiming,
+) {
+    let (mut is_low, mut metrics) = (writer.is_disk_low(), raft.metrics());
+    let (state, stats) = (machine.state(), Arc::clone(machine.segments.stats()));
+    let (mut peak, mut pause) = (0, SNAPSHOT_CHECK);
+    loop {
+        E::Runtime::sleep(pause).await;
+        pause = SNAPSHOT_CHECK / 10;
+        let (slowest, purged) = {
+            let metrics = metrics.borrow_watched();
+            if metrics.running_state.is_err() {
+                return;
+            }
+            let matched = metrics.replication.iter().flatten();
+            let slowest = matched.map(|(_, last)| last.map_or(0, |last| last.index)).min();
+            (slowest, metrics.purged.map(|purged| purged.index))
+        };
+        let (fed_messages, fed_bytes) = state.feeds().totals();
+        let (chunks, stream_bytes) = state.streams().totals();
+        let queued_bytes = state.queued_bytes() + fed_bytes + stream_bytes;
+        let facts = SnapshotInputs {
+            growth: machine.growth(),
+            snapshot_entries: timing.snapshot_entries,
+            log_bytes: log.bytes(),
+            segment_bytes: stats.disk_bytes.load(Ordering::Relaxed),
+            queued_messages: state.queued_messages() + fed_messages + chunks * LINKS_PER_CHUNK,
+            queued_bytes,
+            queued_bytes_peak: queued_bytes.max(peak),
+            is_disk_low: *is_low.borrow_and_update(),
+            is_compacting: machine.segments.is_compacting(),
+            slowest,
+        };
+        writer.reserve(room_needed(&machine, &facts));
+        let is_due = facts.is_snapshot_due();
+        peak = if is_due { queued_bytes } else { facts.queued_bytes_peak };
+        if is_due && raft.trigger().snapshot().await.is_err() {
+            return;
+        }
+        if let Some(cut) = facts.cut(timing.kept_entries).filter(|cut| Some(*cut) > purged)
+            && raft.trigger().purge_log(cut).await.is_err()
+        {
+            return;
+        }
+        let segments = Arc::clone(&machine.segments);
+        if stats.segments.load(Ordering::Relaxed) > 0
+            && let Err(error) = E::blocking(move || segments.sweep()).await
+        {
+            tracing::warn!(%error, "cannot remove a segment until the next start");
+        }
+        // There is nothing to check until an entry is written or applied, or a snapshot ends.
+        if !is_due && !facts.growth.is_snapshot_being_made {
+            pause = SNAPSHOT_CHECK;
+            tokio::select! {
+                biased;
+                () = machine.segments.snapshot_asked() => {}
+                _ = metrics.changed() => {}
+                _ = is_low.changed() => {}
+            }
+        }
+    }
+}
+
+/// Estimates the maximum disk space needed by the next snapshot.
+fn room_needed<E: Environment>(machine: &StateMachine<E>, facts: &SnapshotInputs) -> u64 {
+    let (replicated, growth) = (machine.state(), facts.growth);
+    let totals = replicated.totals();
+    let rest = totals.delayed_bytes
+        + replicated.wills().totals().1
+        + totals.sessions * SESSION_BYTES
+        + machine.retained().totals().bytes;
+    let whole = rest + facts.queued_bytes + facts.queued_messages * RECORD_BYTES;
+    let grown = growth.snapshot_bytes + growth.bytes;
+    match replicated.has_feature(Feature::Segments) {
+        // Messages may still be stored in the last snapshot.
+        true => {
+            let links = facts.queued_messages * LINK_BYTES;
+            let state = (rest.min(grown) + links).max(whole.min(growth.snapshot_bytes));
+            state + machine.segments.room_needed()
+        }
+        false => whole.min(grown),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn facts(entries: u64, bytes: u64, snapshot_bytes: u64) -> SnapshotInputs {
+        let growth = Growth { entries, bytes, snapshot_bytes, ..Growth::default() };
+        SnapshotInputs { growth, snapshot_entries: 5000, ..SnapshotInputs::default() }
+    }
+
+    #[test]
+    fn a_snapshot_is_due_by_entries_or_bytes_but_not_for_a_fraction_of_the_state() {
+        assert!(!facts(4999, 1 << 20, 0).is_snapshot_due());
+        assert!(facts(5000, 1 << 20, 0).is_snapshot_due());
+        assert!(facts(10, SNAPSHOT_BYTES, 0).is_snapshot_due());
+        assert!(!facts(500_000, 1 << 20, 1 << 30).is_snapshot_due());
+        assert!(!facts(10, SNAPSHOT_BYTES, 1 << 30).is_snapshot_due());
+        assert!(facts(5000, 1 << 29, 1 << 30).is_snapshot_due());
+        assert!(facts(5_000_000, 1 << 20, 1 << 30).is_snapshot_due());
+        let mut due = facts(5000, SNAPSHOT_BYTES, 0);
+        assert!(!SnapshotInputs { queued_messages: 5_000_000, ..due }.is_snapshot_due());
+        due.growth.is_snapshot_being_made = true;
+        assert!(!due.is_snapshot_due());
+    }
+
+    #[test]
+    fn delivered_messages_give_their_room_back_without_a_long_log() {
+        let full = SnapshotInputs {
+            segment_bytes: 1 << 30,
+            queued_bytes_peak: 1 << 30,
+            ..facts(9, 999, 0)
+        };
+        let is_due = |megabytes: u64, is_disk_low| {
+            SnapshotInputs { queued_bytes: megabytes << 20, is_disk_low, ..full }.is_snapshot_due()
+        };
+        assert!(!is_due(1024, true) && !is_due(600, false));
+        assert!(is_due(500, false) && is_due(1000, true));
+    }
+
+    #[test]
+    fn the_log_waits_for_a_follower_while_that_is_cheaper_than_a_copy_of_the_segments() {
+        let growth = Growth { snapshot_index: Some(9_000), ..Growth::default() };
+        let small = SnapshotInputs {
+            growth,
+            log_bytes: 1 << 20,
+            slowest: Some(70),
+            ..SnapshotInputs::default()
+        };
+        assert_eq!(small.cut(1_000), Some(8_000));
+        let large = SnapshotInputs { log_bytes: 1 << 30, segment_bytes: 30 << 30, ..small };
+        assert_eq!(large.cut(1_000), Some(70));
+        assert_eq!(SnapshotInputs { log_bytes: 8 << 30, ..large }.cut(1_000), Some(9_000));
+        assert_eq!(SnapshotInputs { is_disk_low: true, ..large }.cut(1_000), Some(9_000));
+    }
+}

@@ -1,0 +1,285 @@
+//! Starts a Raft node.
+
+use std::io;
+use std::sync::Arc;
+
+use broker_core::cluster_state::ClusterState;
+use broker_core::message_store::MessageStore;
+use broker_core::types::NodeId;
+use tokio::sync::watch;
+
+use super::chunk_repair::repair_chunks;
+use super::config::{RaftConfig, RaftStartError, RaftTiming, raft_config};
+use super::disk_pressure::follow_disk;
+use super::encoding::decode;
+use super::feature_level::{FeatureLevel, announce};
+use super::joint_consensus::finish_joint;
+use super::log_store::LogStore;
+use super::maintenance::{expire_retained, follow_leadership, give_secret, keep_sessions};
+use super::network::NetworkFactory;
+use super::proposer::Proposer;
+use super::read_lease::ReadLeases;
+use super::service::{IncomingSnapshots, LeaderContact, RaftService};
+use super::sessions::SessionProposer;
+use super::snapshot_timing::make_snapshots;
+use super::state_machine::StateMachine;
+use super::type_config::{Raft, Vote};
+use super::{Leadership, RaftGroup};
+use crate::environment::{Environment, PeerLinks, Process, spawn};
+use crate::frame::FrameKind;
+use crate::links::Links;
+use crate::storage::{
+    DataDirectory, GroupId, LogWriter, LogWriterStats, RecoveredGroup, RecoveryReport,
+    SnapshotStore, SpillStore,
+};
+use crate::streams::loader::load_chunks;
+use crate::threads::Clock;
+
+/// Leader contact timeout, in multiples of the maximum election timeout. It outlasts an election,
+/// so that a leader change is not reported as a lost leader.
+const HEARD_ELECTIONS: u32 = 3;
+
+/// The dependencies of a Raft node.
+pub struct RaftParts<E: Environment> {
+    /// The peer links; not started yet, so that no frame is missed.
+    pub links: E::Links,
+    /// The write-ahead log.
+    pub writer: E::Log,
+    /// The group's state recovered from that log.
+    pub recovered: RecoveredGroup,
+    /// The snapshots.
+    pub snapshots: E::Snapshots,
+    /// Storage for queued messages that do not fit in memory.
+    pub messages: E::Messages,
+    /// The clock for session and message expiry.
+    pub clock: E::Clock,
+    /// The start counter, higher than that of any earlier process on this disk.
+    pub start: u64,
+    /// A seed that clients cannot predict.
+    pub seed: u64,
+}
+
+impl RaftGroup {
+    /// Recovers the node's state from disk and starts Raft on the current runtime. `links` must not
+    /// have been started yet. `clock` is shared with the workers.
+    ///
+    /// # Errors
+    /// See [`RaftStartError`]. None is retryable.
+    pub async fn start(
+        config: RaftConfig,
+        links: Links,
+        directory: &DataDirectory,
+        clock: Clock,
+    ) -> Result<Self, RaftStartError> {
+        let (writer, mut recovered, report) = LogWriter::open(&directory.log_path())
+            .map_err(|source| RaftStartError::Log { source })?;
+        log_recovery(&report);
+        let messages = seed().and_then(|random| {
+            SpillStore::open(&directory.segments_path(), config.cache_bytes_max, random)
+        });
+        let parts = RaftParts {
+            links,
+            writer,
+            recovered: recovered.remove(&GroupId::META).unwrap_or_default(),
+            snapshots: SnapshotStore::new(&directory.snapshots_path()),
+            messages: messages.map_err(|source| RaftStartError::State { source })?,
+            clock,
+            start: directory.count_start().map_err(|source| RaftStartError::Start { source })?,
+            seed: seed().map_err(|source| RaftStartError::State { source })?,
+        };
+        Self::start_with(config, parts).await
+    }
+
+    /// Counters of the write-ahead log.
+    #[must_use]
+    pub fn log_stats(&self) -> &LogWriterStats {
+        self.writer.stats()
+    }
+
+    /// Free disk space at the last check, if known.
+    #[must_use]
+    pub fn disk_free_bytes(&self) -> Option<u64> {
+        self.writer.free_bytes()
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Like [`RaftGroup::start`], with already recovered state.
+    ///
+    /// # Errors
+    /// `State`, `SnapshotMissing`, `Raft`.
+    pub async fn start_with(
+        config: RaftConfig,
+        parts: RaftParts<E>,
+    ) -> Result<Self, RaftStartError> {
+        let group = GroupId::META;
+        let RaftParts { links, writer, recovered, snapshots, messages, clock, start, seed } = parts;
+        let failed = |source| RaftStartError::State { source };
+        let log = LogStore::open(writer.clone(), group, &recovered).map_err(failed)?;
+        let this = links.node_id();
+        let kept: Arc<dyn MessageStore> = Arc::new(messages.clone());
+        let (state, segments) = (
+            ClusterState::sliced(seed, kept, config.timing.sessions_at_once),
+            Arc::clone(messages.as_ref()),
+        );
+        let machine =
+            StateMachine::open(snapshots, segments, group, (this, start), state).map_err(failed)?;
+        let first = recovered.purged.as_ref().map_or(0, |(purged, _)| purged + 1);
+        let applied = machine.applied_index();
+        if recovered.purged.is_some() && applied.is_none_or(|applied| applied + 1 < first) {
+            let applied = applied.unwrap_or(0);
+            return Err(RaftStartError::SnapshotMissing { first, applied });
+        }
+
+        let raft = start_raft(&config, &links, &log, &machine).await?;
+        let (retained, longest) = (config.retained_limits, config.command_bytes_max);
+        let (proposer, proposals) =
+            Proposer::new(raft.clone(), links.clone(), messages.clone(), retained, longest);
+        spawn::<E>(proposer.run());
+        let (sender, leadership) = watch::channel(Leadership::default());
+        spawn::<E>(follow_leadership(raft.clone(), links.clone(), sender));
+        let session_proposer =
+            SessionProposer::new(this, start, config.session_limits, proposals.clone());
+        let views = ReadLeases::new(raft.clone(), links.clone(), machine.applied());
+        let level = FeatureLevel {
+            raft: raft.clone(),
+            links: links.clone(),
+            steps: Arc::default(),
+            current: machine.watch_feature_level(),
+            interval: config.timing.feature_interval,
+            highest: config.feature_level_max,
+            retained_limits: config.retained_limits,
+        };
+        let meta = Self {
+            raft,
+            links,
+            log,
+            writer,
+            messages,
+            machine,
+            proposals,
+            session_proposer,
+            leadership,
+            heard: LeaderContact::default(),
+            heard_within: config.timing.election_max * HEARD_ELECTIONS,
+            views,
+            is_view_followed: config.is_view_followed,
+            steps: Arc::clone(&level.steps),
+            level: Arc::new(level.clone()),
+            enforced: Arc::default(),
+            clock,
+        };
+        if config.is_view_followed {
+            let replicated = meta.state();
+            replicated.require_confirmation();
+            spawn::<E>(meta.views.clone().stay_in_touch());
+            spawn::<E>(meta.views.clone().follow(clock, replicated));
+        }
+        meta.spawn_upkeep(&config.timing, clock);
+        spawn::<E>(announce::<E>(meta.links.clone(), level.current.clone()));
+        spawn::<E>(level.raise());
+        meta.serve();
+        Ok(meta)
+    }
+
+    fn serve(&self) {
+        let service = RaftService {
+            raft: self.raft.clone(),
+            messages: self.messages.clone(),
+            proposals: self.proposals.clone(),
+            log: self.log.clone(),
+            applied: self.machine.applied(),
+            incoming: IncomingSnapshots::new(&self.machine),
+            heard: self.heard.clone(),
+            views: self.views.clone(),
+            meta: self.clone(),
+            enforced: Arc::clone(&self.enforced),
+        };
+        let kinds = FrameKind::CONSENSUS_FIRST..=FrameKind::CONSENSUS_LAST;
+        self.links.serve(kinds, Arc::new(service));
+    }
+
+    /// Spawns a task that stops when Raft does.
+    fn spawn_while_running(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let meta = self.clone();
+        spawn::<E>(async move {
+            tokio::select! {
+                biased;
+                _ = meta.failure() => {}
+                () = task => {}
+            }
+        });
+    }
+
+    fn spawn_upkeep(&self, timing: &RaftTiming, clock: E::Clock) {
+        let (raft, machine) = (&self.raft, &self.machine);
+        spawn::<E>(finish_joint(raft.clone()));
+        spawn::<E>(give_secret(raft.clone(), machine.secret(), self.proposals.clone()));
+        let (log, writer) = (self.log.clone(), self.writer.clone());
+        spawn::<E>(make_snapshots(raft.clone(), machine.clone(), log, writer, *timing));
+        spawn::<E>(follow_disk(self.clone()));
+        self.spawn_while_running(load_chunks::<E>(self.state()));
+        self.spawn_while_running(repair_chunks(self.clone()));
+        spawn::<E>(expire_retained(
+            raft.clone(),
+            clock,
+            machine.retained(),
+            self.proposals.clone(),
+            timing.expiry_interval,
+        ));
+        spawn::<E>(keep_sessions(
+            raft.clone(),
+            self.links.clone(),
+            clock,
+            machine.clone(),
+            self.session_proposer.clone(),
+            timing.session_interval,
+        ));
+    }
+}
+
+/// Returns a seed that clients cannot predict.
+fn seed() -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    Process::fill_random(&mut bytes)?;
+    Ok(u64::from_be_bytes(bytes))
+}
+
+async fn start_raft<E: Environment>(
+    config: &RaftConfig,
+    links: &E::Links,
+    log: &LogStore<E>,
+    machine: &StateMachine<E>,
+) -> Result<Raft<E>, RaftStartError> {
+    let failed = |reason: String| RaftStartError::Raft { reason };
+    let membership = log.last_membership().unwrap_or_else(|| machine.membership());
+    let is_alone = membership.nodes().all(|(node, _)| *node == links.node_id().0);
+    let raft_config =
+        raft_config(config, is_alone).validate().map_err(|e| failed(e.to_string()))?;
+    let network = NetworkFactory { links: links.clone(), segments: Arc::clone(&machine.segments) };
+    let this = links.node_id().0;
+    Raft::new(this, Arc::new(raft_config), network, log.clone(), machine.clone())
+        .await
+        .map_err(|e| failed(e.to_string()))
+}
+
+/// Recovers a stand-alone broker's node ID from the vote in its log; `None` if the log is empty or
+/// unreadable. Modifies the log only by truncating an incomplete last batch.
+#[must_use]
+pub fn node_of_log(directory: &DataDirectory) -> Option<NodeId> {
+    let (writer, recovered, _) = LogWriter::open(&directory.log_path()).ok()?;
+    writer.close();
+    let vote = recovered.get(&GroupId::META)?.vote.as_ref()?;
+    let vote: Vote = decode("vote", vote).ok()?;
+    Some(NodeId(vote.leader_id.voted_for))
+}
+
+fn log_recovery(report: &RecoveryReport) {
+    tracing::info!(
+        segments = report.segments,
+        records = report.records,
+        cut_bytes = report.cut_bytes,
+        cut_records = report.cut_records,
+        "write-ahead log read"
+    );
+}

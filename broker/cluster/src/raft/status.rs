@@ -1,0 +1,176 @@
+//! One node's view of the Raft group. Pure: derived from openraft's metrics.
+
+use std::time::Duration;
+
+use broker_core::types::NodeId;
+use openraft::{Instant, ServerState};
+
+use super::type_config::{StoredMembership, TypeConfig};
+use crate::environment::Environment;
+
+type RaftMetrics<E> = openraft::RaftMetrics<TypeConfig<E>>;
+
+/// A node's Raft role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RaftRole {
+    /// The elected leader.
+    Leader,
+    /// A follower or candidate.
+    Follower,
+    /// A member without a vote.
+    Learner,
+    /// Not a member.
+    None,
+}
+
+/// A node's progress towards serving clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RaftPhase {
+    /// Empty disk: waits to be bootstrapped or added.
+    Uninitialised,
+    /// Has state, but is not a member or has not caught up. Serves no clients.
+    Joining,
+    /// A member that has caught up with a leader.
+    Serving,
+}
+
+/// A member of the group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftMember {
+    /// The node.
+    pub node: NodeId,
+    /// Its broker's name when it was added.
+    pub name: String,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// On the leader: index of the last entry known to be in its log.
+    pub matched_index: Option<u64>,
+}
+
+/// The group as this node sees it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupStatus {
+    /// This node's role.
+    pub role: RaftRole,
+    /// This node's phase.
+    pub phase: RaftPhase,
+    /// Current term; 0 before the first.
+    pub term: u64,
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+    /// On the leader: time since the last quorum acknowledgement.
+    pub quorum_acknowledged: Option<Duration>,
+    /// The effective membership, sorted by node ID.
+    pub members: Vec<RaftMember>,
+    /// Log index of that membership.
+    pub membership_log_index: Option<u64>,
+    /// Whether it is committed and uniform.
+    pub is_membership_settled: bool,
+    /// Index of the last entry in the log.
+    pub last_log_index: Option<u64>,
+    /// Index of the last applied entry.
+    pub last_applied_index: Option<u64>,
+    /// Index of the last purged entry.
+    pub purged_index: Option<u64>,
+    /// Whether this node is in contact with a leader, or is leader with a quorum.
+    pub hears_leader: bool,
+    /// Whether this node has leader contact and has applied all known commits.
+    pub is_caught_up: bool,
+    /// The fatal Raft error, if any. The broker must then be restarted.
+    pub failure: Option<String>,
+}
+
+impl GroupStatus {
+    /// Derives the status from the metrics. `is_heard` tests whether another node is a confirmed
+    /// leader with heartbeats within `silence_max`. A local leader needs a quorum within that time.
+    pub(super) fn read<E: Environment>(
+        metrics: &RaftMetrics<E>,
+        silence_max: Duration,
+        is_heard: impl Fn(NodeId) -> bool,
+    ) -> Self {
+        let this = metrics.id;
+        let membership = &metrics.membership_config;
+        let is_member = membership.get_node(&this).is_some();
+        let members = members(metrics, membership);
+        let role = match metrics.state {
+            ServerState::Leader => RaftRole::Leader,
+            _ if !is_member => RaftRole::None,
+            ServerState::Learner => RaftRole::Learner,
+            _ => RaftRole::Follower,
+        };
+        let leader = metrics.current_leader.map(NodeId);
+        let quorum_acknowledged = match role {
+            // A quorum of one needs no messages, so nothing refreshes its time.
+            RaftRole::Leader if membership.voter_ids().all(|voter| voter == this) => {
+                Some(Duration::ZERO)
+            }
+            RaftRole::Leader => metrics.last_quorum_acked.map(|instant| instant.elapsed()),
+            RaftRole::Follower | RaftRole::Learner | RaftRole::None => None,
+        };
+        let hears_leader = match role {
+            RaftRole::Leader => quorum_acknowledged.is_some_and(|ago| ago <= silence_max),
+            _ => leader.is_some_and(is_heard),
+        };
+        let applied = metrics.last_applied.map(|id| id.index);
+        let committed = metrics.cluster_committed.map(|id| id.index);
+        let is_caught_up = hears_leader && committed.is_some() && applied >= committed;
+        let committed_membership = &metrics.committed_membership_config;
+        let is_settled = membership.log_id() == committed_membership.log_id()
+            && membership.get_joint_config().len() == 1;
+        let has_state = metrics.last_log_index.is_some() || metrics.current_term > 0;
+        let phase = match (has_state, is_member && is_caught_up) {
+            (false, _) => RaftPhase::Uninitialised,
+            (true, false) => RaftPhase::Joining,
+            (true, true) => RaftPhase::Serving,
+        };
+        Self {
+            role,
+            phase,
+            term: metrics.current_term,
+            leader,
+            quorum_acknowledged,
+            members,
+            membership_log_index: membership.log_id().map(|id| id.index),
+            is_membership_settled: is_settled,
+            last_log_index: metrics.last_log_index,
+            last_applied_index: applied,
+            purged_index: metrics.purged.map(|id| id.index),
+            hears_leader,
+            is_caught_up,
+            failure: metrics.running_state.as_ref().err().map(ToString::to_string),
+        }
+    }
+
+    /// The member with this id.
+    #[must_use]
+    pub fn member(&self, node: NodeId) -> Option<&RaftMember> {
+        self.members.iter().find(|member| member.node == node)
+    }
+}
+
+fn members<E: Environment>(
+    metrics: &RaftMetrics<E>,
+    membership: &StoredMembership,
+) -> Vec<RaftMember> {
+    let voters: Vec<u64> = membership.voter_ids().collect();
+    let matched = |node: u64| -> Option<u64> {
+        if metrics.state != ServerState::Leader {
+            return None;
+        }
+        if node == metrics.id {
+            return metrics.last_log_index;
+        }
+        metrics.replication.as_ref()?.get(&node)?.as_ref().map(|id| id.index)
+    };
+    let mut members: Vec<RaftMember> = membership
+        .nodes()
+        .map(|(&node, member)| RaftMember {
+            node: NodeId(node),
+            name: member.name.clone(),
+            is_voter: voters.contains(&node),
+            matched_index: matched(node),
+        })
+        .collect();
+    members.sort_by_key(|member| member.node);
+    members
+}

@@ -1,0 +1,196 @@
+//! Delivers wills from the Raft log to subscribers outside the replicated state (ADR 21).
+//!
+//! The node that proposed a will's publication routes it. The client may reconnect to another node,
+//! so its CONNACK waits until the will has reached every broker.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use broker_core::cluster_state::Feature;
+use broker_core::state::{LiveAudience, LiveMessage, Operation, WillOperation};
+use broker_core::types::{Claim, ClientId, NodeId};
+use futures::future::{join, join_all};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{AsyncRuntime, Instant};
+use tokio::sync::watch;
+
+use super::RaftGroup;
+use super::network::kind;
+use super::proposals::InstantOf;
+use super::read_lease::{APPLIED_TIMEOUT, VIEW_MILLIS_MAX, numbers};
+use crate::environment::{Environment, PeerLinks, spawn};
+use crate::replier::Replier;
+use broker_process::sync::lock;
+
+/// Timeout for wills to reach all brokers. A dead link closes sooner, dropping its frames.
+const ROUTED_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Maximum wait for the old connection's will in a takeover. The other node waits three seconds.
+const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Interval between checks for the wills of failed brokers.
+const ORPHANS_PAUSE: Duration = Duration::from_millis(250);
+
+/// Polling interval during shutdown.
+const STOP_PAUSE: Duration = Duration::from_millis(10);
+
+/// The wills that may be in transit.
+#[derive(Debug, Default)]
+pub(super) struct WillsInTransit {
+    /// For each node that may still be routing a will, the last entry that assigned it one.
+    routers: Mutex<BTreeMap<NodeId, u64>>,
+    /// Has a receiver while late wills wait here.
+    late: watch::Sender<()>,
+}
+
+impl WillsInTransit {
+    /// Tracks an applied message, unless it is from a rule or bridge. After validation, a will is
+    /// indistinguishable from a delayed message.
+    pub(super) fn note(&self, log_index: u64, live: &LiveMessage) {
+        if client_of(live).is_some_and(|client_id| !client_id.starts_with('\0')) {
+            lock(&self.routers).insert(live.node, log_index);
+        }
+    }
+}
+
+fn client_of(live: &LiveMessage) -> Option<&str> {
+    match &live.audience {
+        LiveAudience::Others { client_id, .. } => Some(client_id.as_str()),
+        LiveAudience::Group(_) => None,
+    }
+}
+
+impl<E: Environment> RaftGroup<E> {
+    /// Waits until all locally applied wills are validated and have reached every broker. Returns
+    /// immediately if there are none.
+    pub async fn wills_passed(&self) {
+        self.verdicts_applied().await;
+        let events = self.session_events();
+        let routers = lock(&events.transit.routers).clone();
+        if routers.is_empty() || !self.state().has_feature(Feature::KeptWills) {
+            return;
+        }
+        let log_index = self.machine.applied().get();
+        join_all(routers.keys().map(|node| self.routed_by(*node, log_index))).await;
+        lock(&events.transit.routers).retain(|node, last| routers.get(node) != Some(last));
+    }
+
+    async fn routed_by(&self, node: NodeId, log_index: u64) {
+        if node == self.node_id() {
+            return self.routed_here(log_index).await;
+        }
+        let until = InstantOf::<E>::now() + APPLIED_TIMEOUT;
+        let asked = self.links.request(node, kind::ROUTED, &log_index.to_le_bytes());
+        if let Ok(Err(_)) = E::Runtime::timeout(ROUTED_TIMEOUT, asked).await {
+            // After this, the node treats any will that it still routes as late.
+            self.views.applied_by(node, log_index, until).await;
+        }
+    }
+
+    /// Waits until the peers have all wills that this node routes, up to an entry.
+    async fn routed_here(&self, log_index: u64) {
+        let events = self.session_events();
+        let routed = async {
+            self.applied_here(log_index).await;
+            // The hub defers late wills before forwarding the echo.
+            events.echo().await;
+            events.transit.late.closed().await;
+            // Links are ordered, so any response confirms that the earlier frames arrived.
+            let ask = |node| self.links.request(node, kind::APPLIED, &[0; 8]);
+            join_all(self.links.live().into_iter().map(ask)).await;
+        };
+        let _ = E::Runtime::timeout(ROUTED_TIMEOUT, routed).await;
+    }
+
+    /// Handles [`kind::ROUTED`]. The body is an eight-byte index.
+    pub(super) fn answer_routed(&self, body: &[u8], replier: Replier) {
+        let Some([log_index]) = numbers(body) else {
+            return replier.fail("an index must be eight bytes: run the same version");
+        };
+        let meta = self.clone();
+        spawn::<E>(async move {
+            meta.routed_here(log_index).await;
+            replier.reply(&[]);
+        });
+    }
+
+    /// Defers wills that a partition or freeze made so late that other nodes may have stopped
+    /// waiting. They are routed after catching up, unless their clients have reconnected.
+    pub(crate) fn set_late_wills_aside(&self, live: &mut Vec<LiveMessage>) {
+        let is_late = |live: &mut LiveMessage| {
+            live.will_at.is_some_and(|at| self.now().since(at) >= VIEW_MILLIS_MAX)
+                && self.node_of_client(live) != Some(self.node_id())
+        };
+        let late: Vec<LiveMessage> = live.extract_if(.., is_late).collect();
+        if late.is_empty() {
+            return;
+        }
+        let (meta, events) = (self.clone(), self.session_events());
+        let waiting = events.transit.late.subscribe();
+        spawn::<E>(async move {
+            meta.views.catch_up().await;
+            for will in late.into_iter().filter(|will| meta.node_of_client(will).is_none()) {
+                events.live(LiveMessage { will_at: None, ..will });
+            }
+            events.echo().await;
+            drop(waiting);
+        });
+    }
+
+    /// The node that a will's client is connected to, according to the replicated state.
+    fn node_of_client(&self, will: &LiveMessage) -> Option<NodeId> {
+        let (client_id, store) = (client_of(will)?, self.state());
+        let kept = store.wills().holding(client_id).map(|(holder, _)| holder.node);
+        kept.or_else(|| store.sessions().holding(client_id).map(|(holder, _)| holder.node))
+    }
+
+    /// If the client taken over under `claim` has a replicated will on this node, returns a future
+    /// that waits until it is settled. Otherwise the new connection would cancel it. [MQTT-3.1.2-8]
+    pub(crate) fn will_taken_over(
+        &self,
+        client_id: &ClientId,
+        claim: Claim,
+    ) -> Option<impl Future<Output = ()> + Send + use<E>> {
+        let store = self.state();
+        let kept = store.wills().holding(client_id.as_str());
+        kept.filter(|(holder, older)| holder.node == self.node_id() && *older < claim)?;
+        let (meta, client_id) = (self.clone(), client_id.clone());
+        Some(Box::pin(async move {
+            let ended = async {
+                let has_ended = || store.wills().holding(client_id.as_str()) != kept;
+                meta.machine.applied().until(has_ended).await;
+                meta.wills_passed().await;
+            };
+            let _ = E::Runtime::timeout(TAKE_OVER_TIMEOUT, ended).await;
+        }))
+    }
+
+    /// After disconnecting clients, waits until their wills reach the peers or the leader is lost.
+    pub async fn own_wills_ended(&self) {
+        while self.state().wills().has_any_of(self.node_id()) && self.status().hears_leader {
+            E::Runtime::sleep(STOP_PAUSE).await;
+        }
+        if lock(&self.session_events().transit.routers).contains_key(&self.node_id()) {
+            self.routed_here(0).await;
+        }
+    }
+
+    /// On the leader, publishes the wills of failed brokers. One batch is committed while the
+    /// previous one is routed; more could overflow a queue.
+    pub(crate) async fn publish_orphans(self) {
+        let mut operation = Vec::new();
+        let _ = Operation::Will(WillOperation::PublishOrphans).encode(&mut operation);
+        while self.raft.metrics().borrow_watched().running_state.is_ok() {
+            if self.state().wills().has_orphans()
+                && self.raft.is_leader()
+                && let next = self.propose_sessions(self.now(), operation.clone().into())
+                && let ((), Ok(slice)) = join(self.wills_passed(), next).await
+            {
+                self.applied_here(slice.log_index).await;
+            } else {
+                E::Runtime::sleep(ORPHANS_PAUSE).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Retained messages and sessions as plain values, for import and export. Pure.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker_policy::Policy;
+
+use super::retained_store::Item;
+use super::{Feature, StateSnapshot};
+use crate::message_store::MessageLost;
+use crate::router::Message;
+use crate::sorted_list::Sorted;
+use crate::state::{PlainSession, ReplicatedSnapshot};
+
+/// The part of the state that every MQTT broker has.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct PlainState {
+    /// Retained messages by topic.
+    pub retained: BTreeMap<Arc<str>, Arc<Message>>,
+    /// Sessions, with distinct client IDs.
+    pub sessions: Vec<PlainSession>,
+}
+
+impl StateSnapshot {
+    /// Builds a state to bootstrap a cluster. `policy` must admit the sessions' users, or its next
+    /// change removes the sessions. The cluster sets its secret and raises the feature level.
+    #[must_use]
+    pub fn from_plain(policy: Policy, state: &PlainState) -> Self {
+        let mut retained = Sorted::default();
+        for (topic, message) in &state.retained {
+            retained.push(Item { topic: Arc::clone(topic), message: Arc::clone(message) });
+        }
+        Self {
+            records: policy.into(),
+            retained,
+            sessions: ReplicatedSnapshot::from_plain(&state.sessions),
+            secret: None,
+            feature_level: Feature::StreamedSnapshots.level(),
+        }
+    }
+
+    /// Loads the retained messages and sessions, omitting wills and delayed messages.
+    ///
+    /// # Errors
+    /// A queued message can't be read.
+    pub fn to_plain(&self) -> Result<PlainState, MessageLost> {
+        let items = self.retained.iter().cloned();
+        let retained = items.map(|item| (item.topic, item.message)).collect();
+        Ok(PlainState { retained, sessions: self.sessions.to_plain()? })
+    }
+}

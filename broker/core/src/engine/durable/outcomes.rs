@@ -1,0 +1,265 @@
+//! Handles the outcomes of proposed operations, and sends the responses that awaited them.
+
+use super::super::close::WillAction;
+use super::super::output::AckPacket;
+use super::super::{Claim, DropReason, Engine, Profile, ProposalId, SessionsOutcome};
+use super::attach::PendingAttach;
+use super::retry::PendingDetach;
+use super::subscribe::{DurableSubscribe, DurableUnsubscribe};
+use crate::codec::ReasonCode;
+use crate::connection::{AckKind, slot_of};
+use crate::engine::streams::ReadingWait;
+use crate::session::{RetainedCursor, SessionSlot};
+use crate::state::{KeyOutcome, OperationOutcome};
+use crate::types::{ClientId, ConnectionId, Millis, PacketId};
+
+/// The action to take when an operation completes.
+#[derive(Debug)]
+pub(in crate::engine) enum Completion {
+    /// No action. If the operation is lost, a later one replaces it.
+    Nothing,
+    /// Retry the detach until it is committed.
+    Detach(Box<PendingDetach>),
+    /// Resolve an Attach whose outcome was unknown.
+    Look(ClientId, Claim),
+    /// PUBACK or PUBREC to a publisher.
+    Ack(ProposalId),
+    /// PUBACK for an idempotent publish, and whether it has any recipients.
+    Keyed(ConnectionId, PacketId, bool),
+    /// Release the bytes accounted for a fire-and-forget feed message.
+    Offer(usize),
+    /// CONNACK.
+    Attach(PendingAttach),
+    /// CONNACK of a client whose durable session is discarded.
+    Discard(PendingAttach),
+    /// CONNACK, after the client's will is stored or its previous will is cancelled.
+    Will(ConnectionId),
+    /// Retry publishing or cancelling a replicated will until that is committed.
+    WillEnd(Box<super::WillEnd>),
+    /// Notify a stream reader.
+    Reading(Box<ReadingWait>),
+    /// SUBACK.
+    Subscribe(ConnectionId, Box<DurableSubscribe>),
+    /// UNSUBACK.
+    Unsubscribe(ConnectionId, Box<DurableUnsubscribe>),
+    /// Record that the session has left a group, then run the inner action.
+    Leave(SessionSlot, u32, Box<Completion>),
+    /// On failure, retry with the session's next acknowledgement.
+    Acknowledge(ConnectionId, Vec<u64>),
+    /// PUBREL to a subscriber.
+    Receive(ConnectionId, Vec<PacketId>),
+    /// PUBCOMP to a publisher.
+    Release(ConnectionId, Vec<PacketId>),
+    /// PUBACK or PUBREC to the publisher of a delayed message.
+    Delay(ProposalId),
+    /// Complete a retained delivery. The cursor allows a retry.
+    Deliver(SessionSlot, u32, Box<RetainedCursor>),
+}
+
+/// The outcome of one operation, or of a whole batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::engine) enum ProposalResult {
+    Done,
+    Attached {
+        attachment: u64,
+        session_present: bool,
+    },
+    /// A limit is reached, so nothing was stored.
+    Full,
+    /// It was not proposed, or a stream has refused it.
+    Refused,
+    /// It was not proposed, as there is no leader.
+    Unavailable,
+    /// Another connection has taken over the session.
+    Stale,
+    /// The idempotency key prevented publication.
+    Key(KeyOutcome),
+    /// The operation may still be applied, or may be lost.
+    Unknown,
+}
+
+impl ProposalResult {
+    const fn of(outcome: OperationOutcome) -> Self {
+        match outcome {
+            OperationOutcome::Done => Self::Done,
+            OperationOutcome::Attached { attachment, session_present } => {
+                Self::Attached { attachment, session_present }
+            }
+            OperationOutcome::Full => Self::Full,
+            OperationOutcome::Malformed | OperationOutcome::NoFeed | OperationOutcome::Refused => {
+                Self::Refused
+            }
+            OperationOutcome::Stale => Self::Stale,
+            OperationOutcome::Key(outcome) => Self::Key(outcome),
+        }
+    }
+}
+
+impl Engine {
+    /// Completes [`Effect::ProposeSessions`](super::Effect::ProposeSessions).
+    pub fn sessions_committed(
+        &mut self,
+        now: Millis,
+        proposal: ProposalId,
+        outcome: SessionsOutcome,
+    ) {
+        let Some(durable) = self.durable.get_mut() else { return };
+        let Some(waits) = durable.proposed.remove(&proposal) else { return };
+        let is_applied = matches!(outcome, SessionsOutcome::Applied(_));
+        let (outcomes, rest) = match outcome {
+            SessionsOutcome::Applied(outcomes) => (outcomes, ProposalResult::Unknown),
+            SessionsOutcome::Refused => (Vec::new(), ProposalResult::Refused),
+            SessionsOutcome::Unavailable => (Vec::new(), ProposalResult::Unavailable),
+            SessionsOutcome::Unknown => (Vec::new(), ProposalResult::Unknown),
+        };
+        let verdicts = outcomes.into_iter().map(ProposalResult::of).chain(std::iter::repeat(rest));
+        for (wait, verdict) in waits.into_iter().zip(verdicts) {
+            self.settle_wait(now, wait, verdict);
+        }
+        if is_applied {
+            self.propose_lost_now(now);
+        }
+    }
+
+    fn settle_wait(&mut self, now: Millis, wait: Completion, verdict: ProposalResult) {
+        match wait {
+            Completion::Nothing => {}
+            Completion::Reading(wait) => self.settle_reading(now, *wait, verdict),
+            Completion::Offer(bytes) => self.offered(now, bytes, verdict),
+            Completion::Detach(end) => self.durable.detached(now, *end, verdict),
+            Completion::Look(client_id, claim) => {
+                self.proposals().looked(now, client_id, claim, verdict)
+            }
+            Completion::Ack(proposal) => self.settle_publish(now, proposal, verdict),
+            Completion::Keyed(id, packet, is_wanted) => {
+                self.settle_keyed(id, packet, is_wanted, verdict)
+            }
+            Completion::Attach(arrival) => self.attached(now, arrival, verdict),
+            Completion::Discard(arrival) => self.discarded(now, arrival, verdict),
+            Completion::Will(connection) => self.will_answered(now, connection, verdict),
+            Completion::WillEnd(end) => self.will_ended(now, *end, verdict),
+            Completion::Subscribe(connection, subscribe) => {
+                self.durable_subscribed(now, connection, *subscribe, verdict);
+            }
+            Completion::Unsubscribe(connection, unsubscribe) => {
+                self.durable_unsubscribed(now, connection, *unsubscribe, verdict);
+            }
+            Completion::Leave(slot, serial, wait) => {
+                self.settle_wait(now, *wait, verdict);
+                self.has_left(now, slot, serial);
+            }
+            Completion::Acknowledge(connection, seqs) => match verdict {
+                ProposalResult::Done => {}
+                ProposalResult::Stale => drop(self.goes_on(now, connection, verdict)),
+                _ => self.deliveries().acknowledge_again(connection, seqs),
+            },
+            Completion::Receive(connection, packet_ids) => {
+                if self.goes_on(now, connection, verdict) {
+                    for packet_id in packet_ids {
+                        let slot = slot_of(connection);
+                        self.outputs().send_ack(
+                            slot,
+                            AckPacket::Rel,
+                            packet_id,
+                            ReasonCode::Success,
+                        );
+                    }
+                }
+            }
+            Completion::Release(connection, packet_ids) => {
+                if self.goes_on(now, connection, verdict) {
+                    self.deliveries().released(connection, &packet_ids);
+                }
+            }
+            Completion::Deliver(slot, serial, cursor) => {
+                self.delivered(now, slot, serial, *cursor, verdict);
+            }
+            Completion::Delay(proposal) => {
+                if matches!(
+                    verdict,
+                    ProposalResult::Full | ProposalResult::Refused | ProposalResult::Unavailable
+                ) {
+                    self.counters.dropped.count(DropReason::DelayedRefused);
+                }
+                self.settle_publish(now, proposal, verdict);
+            }
+        }
+    }
+
+    /// Whether the connection is open and its proposal succeeded. A failure closes it, so that the
+    /// client reconnects and sees the actual state.
+    pub(in crate::engine) fn goes_on(
+        &mut self,
+        now: Millis,
+        connection: ConnectionId,
+        verdict: ProposalResult,
+    ) -> bool {
+        let is_open = self.connections.get(connection).is_some_and(|state| state.is_open());
+        if !is_open || verdict == ProposalResult::Done {
+            return is_open;
+        }
+        let reason_code = match verdict {
+            ProposalResult::Stale => ReasonCode::SessionTakenOver,
+            _ => ReasonCode::ServerBusy,
+        };
+        self.close(now, connection, Some(reason_code.into()), WillAction::Published);
+        false
+    }
+
+    /// Fails the messages rejected for low disk space, like any refused proposal.
+    pub(super) fn settle_turned_down(&mut self) {
+        let Some(durable) = self.durable.get_mut() else { return };
+        for (now, proposal) in std::mem::take(&mut durable.turned_down) {
+            self.settle_publish(now, proposal, ProposalResult::Refused);
+        }
+    }
+
+    /// Acknowledges a PUBLISH that awaited its commit. If the protocol cannot express an unknown
+    /// outcome, closes the connection so that the client resends.
+    fn settle_publish(&mut self, now: Millis, proposal: ProposalId, verdict: ProposalResult) {
+        let Some(id) = self.proposals.remove(&proposal) else { return };
+        let Some(connection) = self.connections.get_mut(id) else { return };
+        let is_v5 = connection.version.is_v5();
+        // Mosquitto does not report full subscriber queues to publishers.
+        let is_full_told = is_v5 && self.config.mqtt.profile != Profile::Mosquitto;
+        let kind = connection.pending_acks.as_ref().and_then(|acks| acks.kind_of(proposal));
+        let refusal = match verdict {
+            ProposalResult::Done | ProposalResult::Attached { .. } | ProposalResult::Key(_) => None,
+            // MQTT 3.1.1 has no negative acknowledgement, so the message is dropped silently.
+            ProposalResult::Full if !is_full_told => None,
+            ProposalResult::Full | ProposalResult::Refused if is_v5 => {
+                Some(ReasonCode::QuotaExceeded)
+            }
+            ProposalResult::Unavailable if is_v5 => Some(ReasonCode::ImplementationSpecificError),
+            // A negative PUBREC would end an exchange that may still be committed.
+            ProposalResult::Unknown if is_v5 && kind == Some(AckKind::PubAck) => {
+                Some(ReasonCode::ImplementationSpecificError)
+            }
+            ProposalResult::Full
+            | ProposalResult::Refused
+            | ProposalResult::Unavailable
+            | ProposalResult::Unknown => {
+                // An in-memory session must not treat the retries as duplicates.
+                if verdict != ProposalResult::Unknown
+                    && let Some(acks) = &connection.pending_acks
+                    && let Some(session) =
+                        connection.session.and_then(|it| self.sessions.get_mut(it))
+                {
+                    for packet_id in acks.uncommitted_qos2() {
+                        session.inbound_qos2.remove(packet_id);
+                    }
+                }
+                return self.close(now, id, None, WillAction::Published);
+            }
+            ProposalResult::Stale => {
+                let fault = Some(ReasonCode::SessionTakenOver.into());
+                return self.close(now, id, fault, WillAction::Published);
+            }
+        };
+        if let Some(acks) = &mut connection.pending_acks {
+            acks.settle(proposal, refusal);
+        }
+        self.deliveries().send_due_acks(id);
+        self.try_resume(now, id);
+    }
+}

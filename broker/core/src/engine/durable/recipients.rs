@@ -1,0 +1,70 @@
+//! The recipients of a published message that the replicated state must deliver to.
+
+use std::sync::Arc;
+
+use crate::state::{ALL_SHARDS, GroupForm, Pick};
+
+/// The durable recipients of a message.
+#[derive(Debug)]
+pub(in crate::engine) struct DurableRecipients {
+    /// A bitmask of the shards with matching sessions.
+    pub(super) shards: u16,
+    groups: Vec<Choice>,
+    /// Groups already served by an in-memory member; `None` if this node's view of durable sessions
+    /// is complete.
+    pub(super) served: Option<Vec<Arc<str>>>,
+}
+
+/// A shared subscription group whose member the replicated state selects.
+#[derive(Debug)]
+struct Choice {
+    key: Arc<str>,
+    pick: Pick,
+    /// Whether the group has connected in-memory members.
+    has_live: bool,
+}
+
+impl DurableRecipients {
+    /// No durable recipients.
+    pub(in crate::engine) const NONE: Self = Self::of_shards(0);
+
+    /// Targets the matching sessions in these shards.
+    pub(in crate::engine) const fn of_shards(shards: u16) -> Self {
+        Self { shards, groups: Vec::new(), served: None }
+    }
+
+    /// Targets all shards, because this node may not know all sessions. `notes_served`: the
+    /// operation can list the groups that are already served.
+    pub(super) fn of_unknown(notes_served: bool) -> Self {
+        Self { served: notes_served.then(Vec::new), ..Self::of_shards(ALL_SHARDS) }
+    }
+
+    /// Whether there is nothing to do.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.shards == 0 && self.groups.is_empty()
+    }
+
+    /// Delegates this group's member selection to the replicated state.
+    pub(in crate::engine) fn choose_member(&mut self, key: &Arc<str>, pick: Pick, has_live: bool) {
+        self.groups.push(Choice { key: Arc::clone(key), pick, has_live });
+    }
+
+    /// Records that an in-memory member of this group receives the message.
+    pub(in crate::engine) fn has_member(&mut self, key: &Arc<str>) {
+        if let Some(served) = &mut self.served {
+            served.push(Arc::clone(key));
+        }
+    }
+
+    /// The groups in their Raft log representation.
+    pub(super) fn group_forms(&self) -> Vec<GroupForm<'_>> {
+        let groups = self.groups.iter();
+        groups
+            .map(|Choice { key, pick, has_live }| GroupForm {
+                key,
+                pick: *pick,
+                has_live: *has_live,
+            })
+            .collect()
+    }
+}

@@ -1,0 +1,290 @@
+//! Recovers from unconfirmed Raft proposals: attach, detach and retained delivery.
+//!
+//! Only this engine can retry them. It does so every second, and after any successful commit.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::outcomes::ProposalResult;
+use super::{CommitLevel, Completion};
+use crate::engine::durable::DurablePart;
+use crate::engine::views::Proposals;
+use crate::engine::{Claim, Engine};
+use crate::session::{RetainedCursor, SessionSlot};
+use crate::state::{Operation, SessionRef};
+use crate::types::{ClientId, Millis};
+
+/// The retry interval, in milliseconds.
+const AGAIN_MILLIS: u64 = 1000;
+
+/// Maximum operations of one kind per retry batch.
+const AGAIN_MAX: usize = 4096;
+
+/// Maximum unconfirmed attaches tracked. Further ones are resolved when the client reconnects.
+const BEGUN_MAX: usize = 65_536;
+
+/// A pending detach of a session from its connection.
+#[derive(Debug)]
+pub(in crate::engine) struct PendingDetach {
+    pub(super) client_id: ClientId,
+    pub(super) attachment: u64,
+    pub(super) sent_to: u64,
+    pub(super) is_will_dropped: bool,
+    pub(super) expiry_seconds: Option<u32>,
+    /// The session's groups that have connected in-memory members.
+    pub(super) live: Vec<Arc<str>>,
+    /// Whether the detach has no side effects: no will, no redispatch and no session deletion.
+    pub(super) is_quiet: bool,
+}
+
+impl PendingDetach {
+    /// The detach for a connection that was never accepted. It drops the will.
+    pub(super) const fn of_nobody(client_id: ClientId, attachment: u64) -> Self {
+        let (sent_to, is_will_dropped, expiry_seconds) = (0, true, None);
+        Self {
+            client_id,
+            attachment,
+            sent_to,
+            is_will_dropped,
+            expiry_seconds,
+            live: Vec::new(),
+            is_quiet: false,
+        }
+    }
+}
+
+/// An Attach that is in progress, or whose outcome is unknown.
+#[derive(Debug)]
+struct UnconfirmedAttach {
+    claim: Claim,
+    /// Whether this or an earlier Attach of the client may still be applied.
+    is_unclear: bool,
+    step: Step,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    /// The Attach awaits its outcome.
+    Attaching,
+    /// A barrier operation must be proposed to learn the outcome.
+    Waiting,
+    /// The barrier has been proposed.
+    Asked,
+}
+
+/// Proposals that await a retry.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    /// Bounded by the sessions attached to this engine.
+    ends: BTreeMap<(ClientId, u64), PendingDetach>,
+    /// Bounded by the connections, and by [`BEGUN_MAX`].
+    begun: BTreeMap<ClientId, UnconfirmedAttach>,
+    /// Sessions that must resume retained delivery. Bounded by each one's pending deliveries.
+    searching: Vec<(SessionSlot, u32)>,
+    /// Bounded by the number of replicated wills plus a constant.
+    pub(super) wills: BTreeMap<Claim, super::WillEnd>,
+    again_at: Option<Millis>,
+}
+
+impl Retries {
+    #[cfg(test)]
+    pub(super) fn is_empty(&self) -> bool {
+        self.ends.is_empty()
+            && self.begun.is_empty()
+            && self.searching.is_empty()
+            && self.wills.is_empty()
+    }
+
+    pub(super) fn again(&mut self, now: Millis) {
+        self.again_at.get_or_insert(now.plus(AGAIN_MILLIS));
+    }
+}
+
+impl Engine {
+    /// Retries unconfirmed proposals if the retry timer has expired.
+    pub(in crate::engine) fn propose_lost(&mut self, now: Millis) {
+        if self.durable.next_lost().is_some_and(|at| at <= now) {
+            self.propose_lost_now(now);
+        }
+    }
+
+    /// Retries unconfirmed proposals now, because the Raft log is accepting entries again.
+    pub(super) fn propose_lost_now(&mut self, now: Millis) {
+        let Some(durable) = self.durable.get_mut().filter(|d| d.lost.again_at.is_some()) else {
+            return;
+        };
+        let lost = &mut durable.lost;
+        lost.again_at = None;
+        let searching = std::mem::take(&mut lost.searching);
+        let ends = std::iter::from_fn(|| lost.ends.pop_first()).map(|(_, end)| end);
+        let ends: Vec<PendingDetach> = ends.take(AGAIN_MAX).collect();
+        let mut looks = Vec::new();
+        let waiting = lost.begun.iter_mut().filter(|(_, one)| one.step == Step::Waiting);
+        for (client_id, one) in waiting.take(AGAIN_MAX) {
+            one.step = Step::Asked;
+            looks.push((client_id.clone(), one.claim));
+        }
+        let wills: Vec<_> = std::iter::from_fn(|| lost.wills.pop_first()).take(AGAIN_MAX).collect();
+        if [ends.len(), looks.len(), wills.len()].contains(&AGAIN_MAX) {
+            lost.again(now);
+        }
+        for (_, end) in wills {
+            self.end_will(now, end);
+        }
+        for end in ends {
+            self.proposals().propose_end(end);
+        }
+        for (client_id, claim) in looks {
+            self.durable.propose_look(client_id, claim);
+        }
+        for (slot, serial) in searching {
+            if self.sessions.get(slot).is_some_and(|session| session.serial == serial) {
+                self.pump(now, slot);
+            }
+        }
+    }
+}
+
+impl Proposals<'_> {
+    /// Proposes a detach, which is retried until it is committed.
+    pub(super) fn propose_end(&mut self, mut end: PendingDetach) {
+        end.live.retain(|key| self.router.has_live(key));
+        let (client_id, live) = (end.client_id.clone(), end.live.clone());
+        let session = SessionRef { client_id: client_id.as_str(), attachment: end.attachment };
+        let PendingDetach { sent_to, is_will_dropped, expiry_seconds, .. } = end;
+        let operation = match live.is_empty() {
+            true => Operation::Detach { session, sent_to, is_will_dropped, expiry_seconds },
+            false => {
+                let live = live.iter().map(|key| &**key).collect();
+                Operation::DetachMember { session, sent_to, is_will_dropped, expiry_seconds, live }
+            }
+        };
+        let reach = if end.is_quiet { CommitLevel::Later } else { CommitLevel::Committed };
+        self.durable.push_operation(&operation, Completion::Detach(Box::new(end)), reach);
+    }
+
+    /// Proposes a reconnecting client's pending detaches first. Otherwise the replicated state
+    /// would treat the client as continuously connected.
+    pub(super) fn propose_ends_of(&mut self, client_id: &ClientId) {
+        while let Some(durable) = self.durable.get_mut().filter(|d| !d.lost.ends.is_empty()) {
+            let ends = &mut durable.lost.ends;
+            let mut found = ends.range((client_id.clone(), 0)..=(client_id.clone(), u64::MAX));
+            let Some(key) = found.next().map(|(key, _)| key.clone()) else { return };
+            let Some(end) = ends.remove(&key) else { return };
+            self.propose_end(end);
+        }
+    }
+
+    /// Detaches the session if an unconfirmed Attach turns out to have been applied.
+    pub(super) fn looked(
+        &mut self,
+        now: Millis,
+        client_id: ClientId,
+        claim: Claim,
+        verdict: ProposalResult,
+    ) {
+        let Some(durable) = self.durable.get_mut() else { return };
+        let lost = &mut durable.lost;
+        let begun = lost.begun.get_mut(&client_id);
+        let Some(begun) = begun.filter(|one| one.claim == claim && one.step == Step::Asked) else {
+            return;
+        };
+        if is_lost(verdict) {
+            begun.step = Step::Waiting;
+            return lost.again(now);
+        }
+        lost.begun.remove(&client_id);
+        let here = (self.config.node, durable.worker);
+        let held = durable.store.sessions().holding(client_id.as_str());
+        let held = held.filter(|(by, _)| (by.node, by.worker) == here);
+        let Some((_, attachment)) = held else { return };
+        let slot = self.sessions.slot_of(client_id.as_str());
+        let current = slot.and_then(|slot| self.sessions.durable_key(slot));
+        if current.is_none_or(|(_, current)| current != attachment) {
+            self.propose_end(PendingDetach::of_nobody(client_id, attachment));
+        }
+    }
+
+    /// Repeats a failed retained delivery, using the topic's current retained message.
+    pub(super) fn search_again(&mut self, now: Millis, slot: SessionSlot, cursor: RetainedCursor) {
+        let (Some(durable), Some(session)) = (self.durable.get_mut(), self.sessions.get_mut(slot))
+        else {
+            return;
+        };
+        // It may have been unsubscribed meanwhile.
+        if session.subscription(&cursor.filter).is_none() {
+            return;
+        }
+        let serial = session.serial;
+        session.retained_cursors.push_back(cursor);
+        let searching = &mut durable.lost.searching;
+        if searching.last() != Some(&(slot, serial)) {
+            searching.push((slot, serial));
+        }
+        durable.lost.again(now);
+    }
+}
+
+impl DurablePart {
+    /// The time of the next retry.
+    pub(in crate::engine) fn next_lost(&self) -> Option<Millis> {
+        self.proposer().and_then(|durable| durable.lost.again_at)
+    }
+
+    /// Handles the outcome of a detach.
+    pub(super) fn detached(&mut self, now: Millis, end: PendingDetach, verdict: ProposalResult) {
+        let Some(durable) = self.get_mut().filter(|_| is_lost(verdict)) else { return };
+        durable.lost.ends.insert((end.client_id.clone(), end.attachment), end);
+        durable.lost.again(now);
+    }
+
+    /// Tracks a proposed Attach, whose outcome also resolves the client's earlier ones.
+    pub(super) fn note_attaching(&mut self, client_id: &ClientId, claim: Claim) {
+        let Some(durable) = self.get_mut() else { return };
+        let begun = UnconfirmedAttach { claim, is_unclear: false, step: Step::Attaching };
+        let begun = durable.lost.begun.entry(client_id.clone()).or_insert(begun);
+        (begun.claim, begun.step) = (claim, Step::Attaching);
+    }
+
+    /// Records the outcome of an Attach.
+    pub(super) fn note_attached(
+        &mut self,
+        now: Millis,
+        client_id: &ClientId,
+        claim: Claim,
+        verdict: ProposalResult,
+    ) {
+        let Some(durable) = self.get_mut() else { return };
+        let lost = &mut durable.lost;
+        let count = lost.begun.len();
+        let Some(begun) = lost.begun.get_mut(client_id) else { return };
+        begun.is_unclear |= verdict == ProposalResult::Unknown;
+        if begun.claim > claim {
+            return;
+        }
+        if is_lost(verdict) && begun.is_unclear && count <= BEGUN_MAX {
+            begun.step = Step::Waiting;
+            lost.again(now);
+        } else {
+            lost.begun.remove(client_id);
+        }
+    }
+
+    /// Proposes a no-op detach as a barrier. Once it is applied here, the preceding Attach has been
+    /// applied too, or never will be.
+    fn propose_look(&mut self, client_id: ClientId, claim: Claim) {
+        let nobody = SessionRef { client_id: client_id.as_str(), attachment: 0 };
+        let (sent_to, is_will_dropped, expiry_seconds) = (0, false, None);
+        let operation =
+            Operation::Detach { session: nobody, sent_to, is_will_dropped, expiry_seconds };
+        let wait = Completion::Look(client_id.clone(), claim);
+        self.push_operation(&operation, wait, CommitLevel::AppliedHere);
+    }
+}
+
+pub(in crate::engine) const fn is_lost(verdict: ProposalResult) -> bool {
+    matches!(
+        verdict,
+        ProposalResult::Refused | ProposalResult::Unavailable | ProposalResult::Unknown
+    )
+}

@@ -1,0 +1,91 @@
+//! Handles PUBLISH from an [HTTP caller](crate::engine::http_callers). A message with an idempotency key
+//! is admitted as usual, but routed by the replicated state.
+
+use super::{AdmitResult, CONTROL_PREFIX};
+use crate::codec::ReasonCode;
+use crate::codec::packet::Publish;
+use crate::connection::slot_of;
+use crate::engine::durable::KeyedPublisher;
+use crate::engine::reason::of_caller;
+use crate::engine::receive::Handled;
+use crate::engine::{Engine, PublishOptions};
+use crate::session::SessionSlot;
+use crate::state::IdempotencyKey;
+use crate::types::{ConnectionId, Millis};
+
+impl Engine {
+    /// Like [`Self::handle_publish`], but an error rejects only the message instead of closing the
+    /// connection, because it may be one line of a batch.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn handle_callers_publish(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        publish: &Publish<'_>,
+    ) -> Handled {
+        let at = publish.packet_id.map(|packet_id| usize::from(packet_id.get()) - 1);
+        let terms = at.and_then(|at| self.callers.get(&id)?.get(at).copied());
+        let session = self.connections.get(id).and_then(|connection| connection.session);
+        let (PublishOptions { qos, key }, session) =
+            terms.zip(session).ok_or(ReasonCode::ProtocolError)?;
+        let (meant, mut own_topic) = (Publish { qos, ..*publish }, String::new());
+        let amended = self.deliveries().amend(slot_of(id), &meant, None, &mut own_topic);
+        let (code, reason) = match amended {
+            Err(fault) => {
+                (ReasonCode::TopicNameInvalid, of_caller::by_listener(fault.reason_code()))
+            }
+            Ok(amendment) => {
+                let meant = amendment.map_or(meant, |amendment| amendment.applied_to(&meant));
+                let is_delayed = self.config.is_delayed(meant.topic);
+                match key {
+                    Some(_) if is_delayed || meant.topic.starts_with(CONTROL_PREFIX) => {
+                        (ReasonCode::TopicNameInvalid, of_caller::TAKES_NO_KEY)
+                    }
+                    Some(_) if !self.durable.knows_keys() => {
+                        (ReasonCode::ImplementationSpecificError, of_caller::NEEDS_UPGRADE)
+                    }
+                    Some(key) => return self.take_keyed(now, id, session, &meant, key),
+                    None => return self.take_publish(now, id, &meant),
+                }
+            }
+        };
+        self.acknowledge_refusal(id, session, publish, (code, reason.to_owned()));
+        Ok(())
+    }
+
+    fn take_keyed(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        key: IdempotencyKey,
+    ) -> Handled {
+        let packet_id = publish.packet_id.ok_or(ReasonCode::ProtocolError)?;
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.counts.received += 1;
+        }
+        let keyed = KeyedPublisher { connection: id, packet_id, session, key, is_own_topic: true };
+        match self.admit_publish(now, slot_of(id), session, publish)? {
+            AdmitResult::Accept(route) => self.propose_keyed(now, keyed, publish, route, &[]),
+            AdmitResult::Decided(decision) => {
+                if let Some(made) = self.made_by(now, id, session, publish, &decision) {
+                    let keyed =
+                        KeyedPublisher { is_own_topic: made.topic == publish.topic, ..keyed };
+                    let route = self.router.take_route(made.topic, &self.sessions);
+                    self.propose_keyed(now, keyed, &made, route, &decision.also);
+                }
+            }
+            AdmitResult::Answer(code) => {
+                self.outputs().tap(move |tap| tap.declined(session, publish, code));
+                self.emit_dropped(now, session, publish, code);
+                self.answer_keyed(id, packet_id, code, None);
+            }
+            AdmitResult::Delay | AdmitResult::Repeated(_) => {
+                return Err(ReasonCode::ProtocolError.into());
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! Rebalances load by disconnecting clients, which a load balancer then sends to other brokers.
+
+use super::Engine;
+use super::reason::Fault;
+use crate::connection::Connection;
+use crate::scan::BATCH_BUDGET;
+use crate::session::Session;
+use crate::types::{Millis, QoS};
+
+/// The minimum session expiry at which a session is assumed to survive a reconnect.
+const OUTLIVES_SECONDS: u32 = 60;
+
+/// The result of one rebalancing batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RebalanceStep {
+    /// Clients that were disconnected.
+    pub moved: usize,
+    /// Connection slots scanned.
+    pub looked: usize,
+    /// Total connection slots. Scanning this many covers every client.
+    pub places: usize,
+}
+
+impl Engine {
+    /// Disconnects up to `clients_max` clients with 0x8B. Each call scans at most a few hundred
+    /// slots and the next continues from there, so a returning client is not picked next.
+    ///
+    /// Clients that could miss an acknowledged message stay, unless `is_forced`.
+    pub fn move_some(&mut self, now: Millis, clients_max: usize, is_forced: bool) -> RebalanceStep {
+        let mut step = RebalanceStep { moved: 0, looked: 0, places: self.connections.slot_count() };
+        let budget = if clients_max == 0 { 0 } else { BATCH_BUDGET };
+        self.move_scan = self.move_scan.restart(step.places).advance(budget, |slot| {
+            step.looked += 1;
+            let found = slot.try_into().ok().and_then(|slot| self.connections.at(slot));
+            if let Some(connection) = found.filter(|found| self.may_move(found, is_forced)) {
+                self.fail(now, connection.id, Fault::Moved);
+                step.moved += 1;
+            }
+            if step.moved < clients_max { 0 } else { budget }
+        });
+        step
+    }
+
+    fn may_move(&self, connection: &Connection, is_forced: bool) -> bool {
+        let session = connection.session.and_then(|slot| self.sessions.get(slot));
+        // Skip HTTP callers, whose request would fail.
+        let session = session.filter(|session| is_forced || !session.client_id.is_http());
+        let mut readers = connection.session.into_iter().flat_map(|slot| self.readers.of(slot));
+        let has_position = readers.any(|reader| reader.selection.group.is_none());
+        connection.is_open()
+            && session.is_some_and(|it| is_forced || loses_nothing(it, has_position))
+    }
+}
+
+/// Whether the session is persistent, or has no stream position and expects no QoS 1 or 2 messages.
+fn loses_nothing(session: &Session, has_position: bool) -> bool {
+    session.expiry_seconds >= OUTLIVES_SECONDS
+        || !has_position
+            && session.queue.len() + session.in_flight.unacknowledged() == 0
+            && session.subscriptions.iter().all(|one| one.options.qos == QoS::AtMostOnce)
+}

@@ -1,0 +1,54 @@
+//! Reports rejected connections and authorisation failures to the driver for logging.
+
+use std::sync::Arc;
+
+use broker_policy::Action;
+
+use super::Effect;
+use super::reason::Fault;
+use crate::codec::PacketType;
+use crate::engine::views::Deliveries;
+use crate::session::SessionSlot;
+use crate::types::{ClientId, ConnectionId};
+
+impl Deliveries<'_> {
+    /// Reports a connection that the engine, not the driver, has rejected.
+    pub(super) fn tell_refused(
+        &mut self,
+        connection: ConnectionId,
+        client_id: Option<ClientId>,
+        username: Option<Arc<str>>,
+        fault: &Fault,
+    ) {
+        let Some(state) = self.connections.get(connection) else { return };
+        let pending = state.stage.pending();
+        let client_id = client_id.or_else(|| Some(pending?.client_id.clone()));
+        let username = username.or_else(|| match &pending?.identity {
+            Some(identity) => identity.username.clone(),
+            None => pending?.given_username.clone(),
+        });
+        let text = fault.text(PacketType::ConnAck, self.config);
+        let reason = text.unwrap_or_else(|| format!("{:?}", fault.reason_code()).into());
+        self.effects.push(Effect::Refused { connection, client_id, username, reason });
+    }
+
+    /// Reports an authorisation failure. Repeats are suppressed until the topic changes, because
+    /// devices retry.
+    pub(super) fn tell_denied(&mut self, slot: SessionSlot, action: Action, topic: &str) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        let told = crc32fast::hash(topic.as_bytes()) ^ action as u32;
+        if session.denied == Some(told) {
+            return;
+        }
+        session.denied = Some(told);
+        let (client_id, username) = (session.client_id.clone(), session.identity.username.clone());
+        let connection = self.connections.of(session);
+        self.effects.push(Effect::Denied {
+            connection: connection.map(|connection| connection.id),
+            client_id,
+            username,
+            action,
+            topic: topic.into(),
+        });
+    }
+}

@@ -1,0 +1,336 @@
+//! Sends new subscribers the retained messages that were being committed as they subscribed.
+//!
+//! A message published before a subscription propagates is not delivered live, and the retained
+//! lookup misses it if it commits later. During that window the engine checks for retained changes
+//! and sends those that the client missed. It tracks live deliveries to avoid duplicates, but never
+//! suppresses one: a late copy is indistinguishable from a new publish.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use super::Engine;
+use super::outgoing::Outgoing;
+use super::subscribe::Added;
+use super::views::Deliveries;
+use crate::codec::packet::{Publish, PublishProperties, RetainHandling};
+use crate::retained::{RetainedMessage, RetainedNote, payload_digest};
+use crate::router::{OwnMessages, Target};
+use crate::session::{RetainedCursor, RetainedProgress, SessionSlot, Sessions, Subscription};
+use crate::topic::matches;
+use crate::types::{Millis, QoS};
+
+/// Maximum time from PUBLISH to retained commit: the proposal timeout plus a margin.
+const UNDER_WAY_MILLIS_MAX: u64 = 6_000;
+
+/// The check interval. A change must be at least this old, as it may still arrive live.
+const LOOK_MILLIS: u64 = 50;
+
+/// Sessions with new subscriptions, and the progress through retained changes.
+#[derive(Debug, Default)]
+pub(super) struct RetainedCatchUp {
+    /// By slot and serial number, the oldest first.
+    sessions: VecDeque<(Millis, SessionSlot, u32)>,
+    /// The last change processed.
+    done: u64,
+    /// The latest change seen at the previous check.
+    known: u64,
+    next_look: Millis,
+}
+
+impl RetainedCatchUp {
+    /// The time of the next check.
+    pub(super) fn next(&self) -> Option<Millis> {
+        (!self.sessions.is_empty()).then_some(self.next_look)
+    }
+}
+
+impl Engine {
+    /// Starts tracking new subscriptions that have propagated and need retained messages.
+    pub(super) fn welcome(&mut self, now: Millis, slot: SessionSlot, cursors: &[RetainedCursor]) {
+        if !cursors.is_empty() {
+            self.watch_retained(now, slot, cursors);
+        }
+    }
+
+    fn watch_retained(&mut self, now: Millis, slot: SessionSlot, cursors: &[RetainedCursor]) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        let until = now.plus(UNDER_WAY_MILLIS_MAX);
+        if let Some(known) = &mut session.new_subscriptions {
+            known.until = until;
+            return cursors.iter().for_each(|cursor| known.subscribed(&cursor.filter));
+        }
+        session.new_subscriptions.get_or_insert_default().until = until;
+        if self.newcomers.sessions.is_empty() {
+            self.newcomers.known = self.retained.watch();
+            self.newcomers.done = self.newcomers.known;
+            self.newcomers.next_look = now.plus(LOOK_MILLIS);
+        }
+        self.newcomers.sessions.push_back((until, slot, session.serial));
+    }
+
+    /// Processes the retained changes since the previous check.
+    pub(super) fn look_for_newcomers(&mut self, now: Millis) {
+        if self.newcomers.next().is_none_or(|at| at > now) {
+            return;
+        }
+        let (done, known) = (self.newcomers.done, self.newcomers.known);
+        match self.retained.changes(done, known) {
+            Some(notes) => self.compare(now, &notes, None),
+            None => self.search_anew(now, None),
+        }
+        self.newcomers.done = known;
+        self.newcomers.known = self.retained.latest_change();
+        self.newcomers.next_look = now.plus(LOOK_MILLIS);
+        self.forget_newcomers(now);
+    }
+
+    fn forget_newcomers(&mut self, now: Millis) {
+        while let Some((_, slot, serial)) =
+            self.newcomers.sessions.pop_front_if(|(until, ..)| *until <= now)
+        {
+            let Some(session) = self.sessions.get_mut(slot) else { continue };
+            if session.serial != serial {
+                continue;
+            }
+            // It may have subscribed again.
+            match session.new_subscriptions.as_ref().map(|new| new.until) {
+                Some(until) if until > now => {
+                    self.newcomers.sessions.push_back((until, slot, serial));
+                }
+                _ => session.new_subscriptions = None,
+            }
+        }
+        if self.newcomers.sessions.is_empty() {
+            self.retained.unwatch();
+        }
+    }
+
+    /// Records retained changes for a received session until the handover completes and shows
+    /// whether its subscriptions are new.
+    pub(super) fn await_retained_progress(&mut self, now: Millis, slot: SessionSlot) {
+        if self.sessions.filters_of(slot).next().is_none() {
+            return;
+        }
+        self.watch_retained(now, slot, &[]);
+        if let Some(new) = self.sessions.get_mut(slot).and_then(|s| s.new_subscriptions.as_mut()) {
+            new.arrived = Some(self.retained.latest_change());
+        }
+    }
+
+    /// Queues the values that a departed session has missed so far, and returns the unfinished work.
+    pub(super) fn take_retained_progress(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+    ) -> Option<Box<RetainedProgress>> {
+        if self.sessions.get(slot)?.new_subscriptions.is_some() {
+            self.catch_up(now, slot, self.newcomers.done, self.retained.latest_change());
+        }
+        let session = self.sessions.get_mut(slot)?;
+        let cursors = std::mem::take(&mut session.retained_cursors).into_inner();
+        let searches = cursors.into_iter().map(|cursor| (cursor.filter, cursor.after)).collect();
+        let mut progress = RetainedProgress { searches, ..RetainedProgress::default() };
+        if let Some(new) = session.new_subscriptions.take() {
+            let filters = session.subscriptions.iter().map(|subscription| &subscription.filter);
+            progress.new_filters = filters.filter(|filter| new.includes(filter)).cloned().collect();
+            progress.millis_left = new.until.0.saturating_sub(now.0);
+            progress.live = new.into_live();
+        }
+        let is_done = progress.searches.is_empty() && progress.new_filters.is_empty();
+        (!is_done).then(|| Box::new(progress))
+    }
+
+    /// Continues the work that the session's previous engine left unfinished.
+    pub(super) fn resume_retained(
+        &mut self,
+        now: Millis,
+        slot: SessionSlot,
+        progress: RetainedProgress,
+    ) {
+        let Some(session) = self.sessions.get_mut(slot) else { return };
+        for (filter, after) in progress.searches {
+            let held = session.subscription(&filter).and_then(|at| session.subscriptions.get(at));
+            if let Some(cursor) = held.and_then(|held| Added::again(held.clone()).cursor()) {
+                session.retained_cursors.push_back(RetainedCursor { after, ..cursor });
+            }
+        }
+        let Some(new) = &mut session.new_subscriptions else { return };
+        let Some(arrived) = new.arrived.take() else { return };
+        // Automatic Subscriptions may have been made here meanwhile.
+        if !new.has_searched() {
+            if progress.new_filters.is_empty() {
+                session.new_subscriptions = None;
+                return;
+            }
+            new.until = now.plus(progress.millis_left.min(UNDER_WAY_MILLIS_MAX));
+        }
+        progress.new_filters.iter().for_each(|filter| new.searched(filter, arrived));
+        new.inherit_live(&progress.live);
+        self.catch_up(now, slot, arrived, self.newcomers.done);
+    }
+
+    /// Processes the changes after `done` up to `known` for one session.
+    fn catch_up(&mut self, now: Millis, slot: SessionSlot, done: u64, known: u64) {
+        if done < known {
+            match self.retained.changes(done, known) {
+                Some(notes) => self.compare(now, &notes, Some(slot)),
+                None => self.search_anew(now, Some(slot)),
+            }
+        }
+    }
+
+    /// Finds the sessions that missed a topic's last value. `only` limits this to one session.
+    fn compare(&mut self, now: Millis, notes: &[RetainedNote], only: Option<SessionSlot>) {
+        let mut missing: BTreeMap<(SessionSlot, &str), &RetainedNote> = BTreeMap::new();
+        for note in notes {
+            let route = self.router.take_route(&note.topic, &self.sessions);
+            let is_meant = |target: &&Target| only.is_none_or(|slot| slot == target.session);
+            for target in route.targets.iter().filter(is_meant) {
+                let Some(session) = self.sessions.get_mut(target.session) else { continue };
+                let is_durable = session.durable.is_some();
+                let Some(new) = &mut session.new_subscriptions else { continue };
+                if new.arrived.is_some() {
+                    // The session catches up when its handover completes.
+                    continue;
+                }
+                let had = new.has_had(&note.topic, note.payload);
+                // The replicated state delivers QoS 1 and 2 to durable sessions.
+                let is_ours = !is_durable || note.qos.min(target.qos) == QoS::AtMostOnce;
+                let key = (target.session, &*note.topic);
+                match !had && is_ours && new.may_have_missed(&note.topic, note.number) {
+                    true => missing.insert(key, note),
+                    false => missing.remove(&key),
+                };
+            }
+            self.router.put_route(route);
+        }
+        for ((slot, topic), note) in missing {
+            let new = self.sessions.get(slot).and_then(|s| s.new_subscriptions.as_ref());
+            // A live value that is later in the Raft log supersedes this change.
+            if new.is_some_and(|new| new.ahead(topic).is_none()) {
+                self.make_good(now, slot, note);
+            }
+        }
+    }
+
+    /// Sends a session the topic's current retained message.
+    fn make_good(&mut self, now: Millis, slot: SessionSlot, note: &RetainedNote) {
+        let Some(target) = self.sessions.target_of_new(slot, &note.topic) else { return };
+        let mut found: Option<RetainedMessage> = None;
+        let source = Arc::clone(&self.retained);
+        let mut visit = |message: &RetainedMessage| {
+            found = (!self.withholds(message)).then(|| message.clone());
+            ControlFlow::Break(())
+        };
+        let _ = source.for_each_match(&note.topic, None, now, &mut 1, &mut visit);
+        self.frames.clear();
+        if let Some(message) = found.map(Arc::new) {
+            let Some(publish) = message.publish() else { return };
+            self.sessions.note_given(slot, &publish);
+            let publish = Publish { retain: true, ..publish };
+            self.deliveries().deliver_one(now, &mut Outgoing::again(&publish, &message), &target);
+        } else if note.is_removal() {
+            let publish = removal(&note.topic);
+            self.sessions.note_given(slot, &publish);
+            self.deliveries().deliver_one(
+                now,
+                &mut Outgoing::new(&publish, Millis::NEVER),
+                &target,
+            );
+        }
+    }
+
+    /// Restarts the retained lookup for new subscriptions after the change history overflows.
+    fn search_anew(&mut self, now: Millis, only: Option<SessionSlot>) {
+        let change = self.retained.latest_change();
+        let all = self.newcomers.sessions.iter().copied();
+        let newcomers: Vec<_> =
+            all.filter(|(_, slot, _)| only.is_none_or(|only| only == *slot)).collect();
+        for (_, slot, serial) in newcomers {
+            let Some(session) = self.sessions.get_mut(slot) else { continue };
+            let Some(new) = session.new_subscriptions.as_mut().filter(|_| session.serial == serial)
+            else {
+                continue;
+            };
+            let again: Vec<RetainedCursor> = session
+                .subscriptions
+                .iter()
+                .filter(|subscription| new.includes(&subscription.filter))
+                .filter_map(|subscription| Added::again(subscription.clone()).cursor())
+                .collect();
+            for cursor in again {
+                new.searched(&cursor.filter, change);
+                session.retained_cursors.retain(|other| other.filter != cursor.filter);
+                session.retained_cursors.push_back(cursor);
+            }
+            self.pump(now, slot);
+        }
+    }
+
+    /// Records the start of a subscription's retained lookup.
+    pub(super) fn note_search(&mut self, slot: SessionSlot, cursor: &RetainedCursor) {
+        debug_assert_ne!(cursor.options.retain_handling, RetainHandling::DoNotSend);
+        let change = self.retained.latest_change();
+        let session = self.sessions.get_mut(slot);
+        if let Some(new) = session.and_then(|session| session.new_subscriptions.as_mut()) {
+            new.searched(&cursor.filter, change);
+        }
+    }
+}
+
+impl Deliveries<'_> {
+    /// Records the live delivery of a message that is being retained.
+    pub(super) fn note_live(&mut self, target: &Target, publish: &Publish<'_>) {
+        let Some(session) = self.sessions.get_mut(target.session) else { return };
+        let connection = self.connections.of(session);
+        let Some(new) = &mut session.new_subscriptions else { return };
+        // QoS 0 reaches open connections only.
+        if connection.is_some_and(|connection| connection.is_open())
+            || publish.qos.min(target.qos) != QoS::AtMostOnce
+        {
+            new.got_live(publish.topic, payload_digest(publish.payload));
+        }
+    }
+}
+
+impl Sessions {
+    fn note_given(&mut self, slot: SessionSlot, publish: &Publish<'_>) {
+        let session = self.get_mut(slot);
+        if let Some(new) = session.and_then(|session| session.new_subscriptions.as_mut()) {
+            new.given(publish.topic, payload_digest(publish.payload));
+        }
+    }
+
+    /// The delivery options of the session's new subscriptions that match the topic.
+    fn target_of_new(&self, slot: SessionSlot, topic: &str) -> Option<Target> {
+        let session = self.get(slot)?;
+        let new = session.new_subscriptions.as_ref()?;
+        let is_meant = |subscription: &&Subscription| {
+            let wants = subscription.options.retain_handling != RetainHandling::DoNotSend;
+            wants && matches(&subscription.filter, topic) && new.includes(&subscription.filter)
+        };
+        let meant: Vec<_> = session.subscriptions.iter().filter(is_meant).collect();
+        let ids: Box<[_]> = meant.iter().filter_map(|subscription| subscription.id).collect();
+        Some(Target {
+            session: slot,
+            qos: meant.iter().map(|subscription| subscription.options.qos).max()?,
+            retain_as_published: true,
+            own_messages: OwnMessages::Delivered,
+            subscription_ids: (!ids.is_empty()).then_some(ids),
+        })
+    }
+}
+
+/// The empty PUBLISH that deletes a topic's retained message.
+fn removal(topic: &str) -> Publish<'_> {
+    Publish {
+        dup: false,
+        qos: QoS::AtLeastOnce,
+        retain: false,
+        topic,
+        packet_id: None,
+        properties: PublishProperties::default(),
+        payload: b"",
+    }
+}

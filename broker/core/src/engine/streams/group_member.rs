@@ -1,0 +1,284 @@
+//! Runs a consumer group member. The replicated state assigns message leases; the engine sends the
+//! messages, enforces the timeout and reports each lease's outcome.
+
+use std::collections::VecDeque;
+
+use super::send::SendResult;
+use super::{PASS_WORK, Reader, ReadingWait, Turn, WaitFor, read, work_of};
+use crate::engine::Engine;
+use crate::state::streams::{Page, Read};
+use crate::state::{
+    ConsumerOperation, Job, LeaseEnd, MemberId, Position, ReaderState, Report, SUPPLY, Scan,
+};
+use crate::topic::matches;
+use crate::types::{Millis, PacketId};
+
+/// Maximum leases per member, further capped by its Receive Maximum.
+const WINDOW_MAX: u16 = 64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Unsent,
+    /// The message is in the durable queue, and expires at this time.
+    Queued(Millis),
+    Sent(PacketId),
+    Ended(LeaseEnd),
+}
+
+#[derive(Debug)]
+struct Lease {
+    number: u64,
+    job: Job,
+    step: Step,
+    /// When the lease was received or, later, when its message was sent.
+    since: Millis,
+}
+
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) id: MemberId,
+    /// Whether this node has applied its first Join.
+    pub(super) is_in: bool,
+    pub(super) wants_join: bool,
+    /// Whether a Join or a Supply waits for its outcome.
+    pub(super) is_proposing: bool,
+    last_lease: u64,
+    leases: VecDeque<Lease>,
+    /// When the oldest lease last ended. Clients work in order, so the next timeout starts then.
+    progress_at: Millis,
+}
+
+impl Member {
+    const fn new(id: MemberId) -> Self {
+        Self {
+            id,
+            is_in: false,
+            wants_join: true,
+            is_proposing: false,
+            last_lease: 0,
+            leases: VecDeque::new(),
+            progress_at: Millis(0),
+        }
+    }
+
+    /// False if the delivery was not this member's.
+    pub(super) fn delivered(&mut self, packet_id: PacketId, end: LeaseEnd) -> bool {
+        let lease = self.leases.iter_mut().find(|lease| lease.step == Step::Sent(packet_id));
+        lease.map(|lease| lease.step = Step::Ended(end)).is_some()
+    }
+
+    /// Records that the durable queue sends this message; `None` if it has no pending lease.
+    pub(super) fn leaves_queue(
+        &mut self,
+        id: u64,
+        failures: u32,
+        packet_id: PacketId,
+    ) -> Option<()> {
+        let waits = |step| matches!(step, Step::Queued(_)) || step == Step::Sent(packet_id);
+        let lease = self.leases.iter_mut().find(|lease| {
+            (lease.job.id, lease.job.failures) == (id, failures) && waits(lease.step)
+        })?;
+        lease.step = Step::Sent(packet_id);
+        Some(())
+    }
+
+    /// Requeues leased messages that may not have reached the durable queue.
+    pub(super) fn queue_again(&mut self) {
+        let queued = self.leases.iter_mut().filter(|lease| matches!(lease.step, Step::Queued(_)));
+        queued.for_each(|lease| lease.step = Step::Unsent);
+    }
+
+    /// Expires overdue leases. Returns false if the oldest timed out before it was sent.
+    fn check_time(&mut self, now: Millis, timeout: u64) -> bool {
+        for lease in &mut self.leases {
+            if matches!(lease.step, Step::Queued(expires_at) if expires_at <= now) {
+                lease.step = Step::Ended(LeaseEnd::Done);
+            }
+        }
+        match self.leases.front().filter(|_| self.deadline(timeout) <= now).map(|it| it.step) {
+            Some(Step::Unsent | Step::Queued(_)) => return false,
+            Some(Step::Sent(_)) => self.fail(|lease| lease.since.plus(timeout) <= now),
+            Some(Step::Ended(_)) | None => {}
+        }
+        true
+    }
+
+    fn deadline(&self, timeout: u64) -> Millis {
+        self.leases.front().map_or(Millis::NEVER, |it| it.since.max(self.progress_at).plus(timeout))
+    }
+
+    fn fail(&mut self, is_meant: impl Fn(&Lease) -> bool) {
+        let sent = self.leases.iter_mut().filter(|lease| matches!(lease.step, Step::Sent(_)));
+        sent.filter(|it| is_meant(it)).for_each(|lease| lease.step = Step::Ended(LeaseEnd::Failed));
+    }
+
+    /// Takes out the leases that have ended; `None` if there is nothing to report.
+    pub(super) fn report(
+        &mut self,
+        now: Millis,
+        of: &ReaderState,
+        is_last: bool,
+    ) -> Option<Report> {
+        self.fail(|_| is_last);
+        if self.leases.front().is_some_and(|lease| matches!(lease.step, Step::Ended(_))) {
+            self.progress_at = now;
+        }
+        let mut ends = Vec::new();
+        self.leases.retain(|lease| {
+            let Step::Ended(end) = lease.step else { return true };
+            ends.push((lease.number, end));
+            false
+        });
+        (is_last || !ends.is_empty()).then(|| Report {
+            selection: of.selection.clone(),
+            member: self.id,
+            ends,
+            is_last,
+        })
+    }
+}
+
+impl Engine {
+    pub(super) fn serve_member(&mut self, turn: &mut Turn<'_>, reader: &mut Reader) -> WaitFor {
+        let mut member = reader.member.take().unwrap_or_else(|| {
+            let (node, worker) = (self.config.node, self.config.worker);
+            Box::new(Member::new(MemberId { node, worker, number: self.readers.next_number() }))
+        });
+        let (now, may_propose) = (turn.now, reader.may_propose(turn.now));
+        let standing = turn.store.standing(&reader.state.selection, member.id, member.last_lease);
+        let Some(standing) = standing else { return WaitFor::Gone };
+        let mut next = WaitFor::Change;
+        if member.is_in {
+            // This broker was declared dead and its leases were reassigned, so rejoin.
+            let Some(leases) = standing.leases else { return WaitFor::Turn };
+            for (number, job) in leases {
+                member.leases.push_back(Lease { number, job, step: Step::Unsent, since: now });
+                member.last_lease = number;
+            }
+            if may_propose && !reader.is_filling {
+                next = self.send_leased(turn, &mut reader.state, &mut member);
+            }
+            if !turn.batch.is_empty() {
+                self.propose_fill(turn, reader, None);
+            }
+            if !member.check_time(now, standing.ack_timeout_millis) {
+                next = WaitFor::Stuck;
+            }
+            if let Some(report) = member.report(now, &reader.state, false) {
+                self.propose_report(Box::new(report));
+            }
+            reader.due_at = reader.due_at.min(member.deadline(standing.ack_timeout_millis));
+        }
+        if may_propose && !member.is_proposing {
+            self.join_or_supply(turn, &mut reader.state, &mut member, standing.scan);
+        }
+        reader.member = Some(member);
+        next
+    }
+
+    fn send_leased(
+        &mut self,
+        turn: &mut Turn<'_>,
+        of: &mut ReaderState,
+        to: &mut Member,
+    ) -> WaitFor {
+        let mut last: Option<(u64, Page)> = None;
+        for lease in to.leases.iter_mut().filter(|lease| lease.step == Step::Unsent) {
+            let Job { offset, failures, .. } = lease.job;
+            // Reuse the page: most leases are adjacent, and reading near the tail copies data.
+            let near = last.take().filter(|(from, page)| {
+                (*from..page.end().min(from + u64::from(WINDOW_MAX))).contains(&offset)
+            });
+            let (from, found) = match near {
+                Some((from, page)) => (from, Read::Page(page)),
+                None => (offset, read(turn.store.streams(), &of.selection, offset, turn.now)),
+            };
+            let page = match found {
+                Read::Page(page) => &last.insert((from, page)).1,
+                Read::Overtaken(_) => {
+                    of.position.missed += 1;
+                    lease.step = Step::Ended(LeaseEnd::Missed);
+                    continue;
+                }
+                Read::Loading | Read::End | Read::Gone => break,
+            };
+            let item = page.iter().find(|item| item.offset >= offset);
+            let Some(item) = item.filter(|it| it.offset == offset && it.expires_at > turn.now)
+            else {
+                lease.step = Step::Ended(LeaseEnd::Done);
+                continue;
+            };
+            turn.work += 1 + work_of(&item);
+            lease.step = match self.send_item(turn, of, &item, failures) {
+                SendResult::Sent(Some(packet_id)) => Step::Sent(packet_id),
+                SendResult::Sent(None) => Step::Ended(LeaseEnd::Done),
+                SendResult::Queued => Step::Queued(item.expires_at),
+                SendResult::Refused => Step::Ended(LeaseEnd::Passed),
+                SendResult::Waits(next) => return next,
+            };
+            lease.since = turn.now;
+        }
+        WaitFor::Change
+    }
+
+    fn join_or_supply(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reader: &mut ReaderState,
+        member: &mut Member,
+        scan: Option<(u64, Position)>,
+    ) {
+        let is_join = std::mem::take(&mut member.wants_join);
+        let operation = if is_join {
+            let window = self.connections.at(turn.connection).map_or(1, |it| it.send_window);
+            let (selection, window) = (reader.selection.clone(), window.min(WINDOW_MAX));
+            ConsumerOperation::Join { selection, member: member.id, window }
+        } else if let Some(scan) = scan.and_then(|from| self.scan(turn, reader, from)) {
+            ConsumerOperation::Supply(reader.selection.clone(), scan)
+        } else {
+            return;
+        };
+        member.is_proposing = true;
+        self.propose_reading(
+            operation,
+            ReadingWait::Member { key: turn.key, id: member.id, is_join },
+        );
+    }
+
+    /// Finds the next messages that match the member's filter, regardless of permissions.
+    fn scan(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reader: &mut ReaderState,
+        (epoch, from): (u64, Position),
+    ) -> Option<Scan> {
+        let streams = turn.store.streams();
+        let first = streams.bounds(&reader.selection.stream)?.first;
+        let work_max = turn.work + PASS_WORK;
+        let mut scan = Scan { epoch, first, from: from.offset, found: Vec::new(), to: from.offset };
+        'pages: while turn.work < work_max {
+            turn.work += 1;
+            let page = match read(streams, &reader.selection, scan.to, turn.now) {
+                Read::Page(page) => page,
+                Read::Overtaken(first) if scan.to == from.offset => {
+                    self.tell_overtaken(turn, reader, first.saturating_sub(scan.to));
+                    (scan.from, scan.to) = (first, first);
+                    continue;
+                }
+                _ => break,
+            };
+            for item in page.iter() {
+                if scan.found.len() == SUPPLY {
+                    scan.to = item.offset;
+                    break 'pages;
+                }
+                turn.work += 1;
+                if item.id >= from.least_id && matches(&reader.selection.filter, item.topic()) {
+                    scan.found.push((item.offset, item.id));
+                }
+            }
+            scan.to = page.end();
+        }
+        (scan.to > from.offset).then_some(scan)
+    }
+}

@@ -1,0 +1,142 @@
+//! Raft proposals of stream readers, and the handling of their outcomes.
+
+use std::borrow::Cow;
+
+use super::{Key, RETRY_MILLIS, Reader, Turn};
+use crate::engine::durable::{Completion, ProposalResult, is_lost};
+use crate::engine::{CommitLevel, Engine};
+use crate::session::SessionSlot;
+use crate::state::{
+    ConsumerOperation, MemberId, MessageForm, Operation, Position, ReaderState, Report, SessionRef,
+};
+use crate::types::{ConnectionId, Millis};
+
+/// The accounting overhead of a proposal that fills a queue.
+const FILL_BYTES: usize = 128;
+
+/// The action to take when a reader operation completes.
+#[derive(Debug)]
+pub(in crate::engine) enum ReadingWait {
+    /// Continue a SUBSCRIBE, for the filter at this index.
+    Subscribe(ConnectionId, usize),
+    /// Notify a reader that proposed this many bytes for its queue.
+    Fill(Key, usize),
+    /// Complete a group member's Join or Supply.
+    Member { key: Key, id: MemberId, is_join: bool },
+    /// Retry the lease report until it is committed.
+    Report(Box<Report>),
+}
+
+impl Reader {
+    /// False during the backoff after a failure. The reader is woken when it ends.
+    pub(super) fn may_propose(&mut self, now: Millis) -> bool {
+        if now < self.retry_at {
+            self.due_at = self.retry_at;
+        }
+        now >= self.retry_at
+    }
+}
+
+impl Engine {
+    pub(super) fn propose_reading(&mut self, operation: ConsumerOperation<'_>, wait: ReadingWait) {
+        let wait = Completion::Reading(Box::new(wait));
+        self.durable.push_operation(&Operation::Reading(operation), wait, CommitLevel::AppliedHere);
+    }
+
+    pub(super) fn propose_report(&mut self, report: Box<Report>) {
+        let wait = ReadingWait::Report(report.clone());
+        self.propose_reading(ConsumerOperation::Report(Cow::Owned(*report)), wait);
+    }
+
+    /// Proposes the turn's batch for the durable queue.
+    pub(super) fn propose_fill(&mut self, turn: &Turn<'_>, of: &mut Reader, to: Option<Position>) {
+        let Some((client_id, attachment)) = self.sessions.durable_key(turn.key.slot) else {
+            return;
+        };
+        let (session, text) =
+            (SessionRef { client_id: &client_id, attachment }, of.state.tag.text());
+        let messages =
+            turn.batch.iter().map(|(offset, it)| (*offset, MessageForm::of(it))).collect();
+        let bytes = turn.batch_bytes + text.len() + FILL_BYTES;
+        // Propose the client's acknowledgements first, to free queue space.
+        self.proposals().flush_session(turn.key.slot);
+        let fill = ConsumerOperation::Fill { session, text, messages, to };
+        self.propose_reading(fill, ReadingWait::Fill(turn.key, bytes));
+        self.readers.begin_fill(bytes);
+        of.is_filling = true;
+    }
+
+    /// Proposes a durable reader's position. If that is lost, the next save replaces it.
+    pub(super) fn save_position(&mut self, slot: SessionSlot, reader: &ReaderState) {
+        let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
+        let (session, text) = (SessionRef { client_id: &client_id, attachment }, reader.tag.text());
+        let (messages, to) = (Vec::new(), Some(reader.position));
+        let fill = Operation::Reading(ConsumerOperation::Fill { session, text, messages, to });
+        self.durable.push_operation(&fill, Completion::Nothing, CommitLevel::Committed);
+    }
+
+    /// Removes a durable reader, with the `CommitLevel` of UNSUBSCRIBE so that both share a batch.
+    pub(super) fn propose_close(&mut self, slot: SessionSlot, text: &str) {
+        let Some((client_id, attachment)) = self.sessions.durable_key(slot) else { return };
+        let session = SessionRef { client_id: &client_id, attachment };
+        let close = Operation::Reading(ConsumerOperation::Close { session, text });
+        self.durable.push_operation(&close, Completion::Nothing, CommitLevel::AppliedEverywhere);
+    }
+
+    pub(in crate::engine) fn settle_reading(
+        &mut self,
+        now: Millis,
+        wait: ReadingWait,
+        is: ProposalResult,
+    ) {
+        let is_done = is == ProposalResult::Done;
+        let key = match wait {
+            ReadingWait::Subscribe(id, place) => return self.opening_answered(now, id, place, is),
+            ReadingWait::Report(report) => {
+                // A batch that a later one has overtaken is stale.
+                let again = (is_lost(is) || is == ProposalResult::Stale).then_some(report);
+                return self.readers.lost.extend(again.map(|it| (now.plus(RETRY_MILLIS), it)));
+            }
+            ReadingWait::Fill(key, bytes) => {
+                self.readers.end_fill(bytes);
+                self.filled(now, key, is_done);
+                key
+            }
+            ReadingWait::Member { key, id, is_join } => {
+                let member = self.readers.get_mut(key).and_then(|reader| reader.member.as_mut());
+                let Some(member) = member.filter(|member| member.id == id) else { return };
+                member.is_proposing = false;
+                member.is_in |= is_done;
+                member.wants_join |= is_join && !is_done;
+                key
+            }
+        };
+        if let Some(reader) = self.readers.get_mut(key).filter(|_| !is_done) {
+            reader.retry_at = now.plus(RETRY_MILLIS);
+        }
+        self.readers.wake(key);
+    }
+
+    fn filled(&mut self, now: Millis, key: Key, is_done: bool) -> Option<()> {
+        let (reader, session) = (self.readers.get_mut(key)?, self.sessions.get_mut(key.slot)?);
+        reader.is_filling = false;
+        reader.member.iter_mut().filter(|_| !is_done).for_each(|member| member.queue_again());
+        let (store, state) = (self.durable.store()?, &mut reader.state);
+        let stored = store.consumers().position_of(session.client_id.as_str(), state.tag.text())?;
+        if stored.offset > state.position.offset {
+            (state.position, reader.saved) = (stored, (stored.offset, now));
+        }
+        // The state's notification may be late, and the reader must not outrun its client.
+        session.durable.as_mut()?.has_more = true;
+        self.pump(now, key.slot);
+        Some(())
+    }
+
+    /// Wakes readers whose timers have expired, and retries lost reports.
+    pub(in crate::engine) fn time_readers(&mut self, now: Millis) {
+        self.readers.wake_due(now);
+        while let Some((_, report)) = self.readers.lost.pop_front_if(|(at, _)| *at <= now) {
+            self.propose_report(report);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Limits validation work per event-loop iteration, and shares it fairly among publishers.
+//!
+//! Once the budget is spent, a PUBLISH stays in the input buffer and pauses its connection.
+//! Connections resume in FIFO order. Topics without validation never wait.
+
+use super::ValidationState;
+use crate::connection::{ConnectionSlot, PauseReason};
+use crate::engine::Engine;
+use crate::engine::receive::{Handled, Interrupt};
+use crate::types::Millis;
+
+/// The validation budget per iteration, in metered steps. A started message always finishes.
+pub(in crate::engine) const PASS_STEPS_MAX: u64 = 500_000;
+
+impl ValidationState {
+    pub(in crate::engine) const fn is_spent(&self) -> bool {
+        self.steps >= PASS_STEPS_MAX
+    }
+}
+
+impl Engine {
+    /// When to reset the budget, if needed: immediately, in a new iteration. While it is spent,
+    /// hooks run on other threads instead of waiting.
+    pub(in crate::engine) fn next_turn(&self) -> Option<Millis> {
+        let hooked = self.connections.hooked.as_ref();
+        let is_wanted = hooked.is_some_and(|it| it.has_ready() || self.gating.is_spent());
+        (is_wanted || !self.gating.waiting.is_empty()).then_some(self.gating.since)
+    }
+
+    /// Blocks the current PUBLISH and queues its connection if the validation budget is used up.
+    pub(super) fn check_budget(&mut self, now: Millis, slot: ConnectionSlot) -> Handled {
+        let gating = &mut self.gating;
+        if !gating.is_spent() || gating.has_waited {
+            return Ok(());
+        }
+        let Some(connection) = self.connections.at(slot) else { return Ok(()) };
+        if gating.waiting.is_empty() {
+            // A timer set for the current millisecond might not fire until the next.
+            gating.since = Millis(now.0.saturating_sub(1));
+        }
+        gating.waiting.push_back(connection.id);
+        Err(Interrupt::Blocked(PauseReason::ValidationBudget))
+    }
+
+    /// Resets the budget and resumes the waiting connections.
+    pub(in crate::engine) fn take_turns(&mut self, now: Millis) {
+        (self.gating.steps, self.gating.since) = (0, now);
+        if let Some(hooked) = &mut self.connections.hooked {
+            (hooked.steps, hooked.now) = (0, now);
+        }
+        while !self.gating.is_spent()
+            && let Some(id) = self.gating.waiting.pop_front()
+        {
+            self.resume(now, id, PauseReason::ValidationBudget);
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Validates client publishes, and runs connection-level checks on disconnect.
+
+use broker_admin_api::{ClientEventKind, TraceVerdict};
+use broker_policy::realm::name_of;
+
+use super::visitor;
+use crate::codec::packet::{Disconnect, Packet, Publish};
+use crate::connection::{ConnectionSlot, PauseReason, slot_of};
+use crate::engine::Engine;
+use crate::engine::close::WillAction;
+use crate::engine::events::disconnect_reason;
+use crate::engine::publish::{AdmitResult as Admitted, Outcome};
+use crate::engine::receive::{Handled, Interrupt};
+use crate::hooks::{HookEvent, Ticket};
+use crate::router::{Author, Route, RouteChecks};
+use crate::session::SessionSlot;
+use crate::types::{ConnectionId, Millis};
+use crate::validation::{Checks, Decision, GateInput, MessageAction, Purpose};
+
+impl Engine {
+    /// Admits a message whose route may require validation.
+    #[inline(never)]
+    pub(in crate::engine) fn admit_at_gate(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        mut route: Box<Route>,
+    ) -> Handled<Admitted> {
+        if matches!(route.checks, RouteChecks::Unknown) {
+            route.checks = self.gating.checks(&route.topic);
+        }
+        let RouteChecks::Some(checks, is_hooked) = &route.checks else {
+            return Ok(Admitted::Accept(route));
+        };
+        let decided = self.decide(now, (slot, session), publish, checks.as_ref(), *is_hooked);
+        let Some(decided) = decided.transpose() else { return Ok(Admitted::Accept(route)) };
+        self.router.put_route(route);
+        decided.map(Admitted::Decided).inspect_err(|_| self.uncount_publish(slot, publish))
+    }
+
+    /// Runs the schemas and then the extension hooks, once each even if the packet is retried.
+    #[inline]
+    fn decide(
+        &mut self,
+        now: Millis,
+        (slot, session): (ConnectionSlot, SessionSlot),
+        publish: &Publish<'_>,
+        checks: Option<&Checks>,
+        is_hooked: bool,
+    ) -> Handled<Option<Box<Decision>>> {
+        if self.gating.has_waited
+            && let Some(client) = self.connections.hooked_mut(slot)
+            && let Some(ruling) = client.rulings.pop()
+        {
+            return Ok(Decision::ruled(client.decision.take(), ruling));
+        }
+        self.check_budget(now, slot)?;
+        let decision =
+            checks.and_then(|it| self.judge(now, session, publish, it, Purpose::Publish));
+        match &decision {
+            Some(decision) => self.report_of(now, session, decision, publish),
+            None if is_hooked => {}
+            None => return Ok(None),
+        }
+        let ask = |made: &Publish<'_>| {
+            self.ask_hooks(now, slot, Ticket::Packet, HookEvent::Publish(made))
+        };
+        match Decision::outcome(decision.as_deref(), now, publish, ask) {
+            None => Ok(decision),
+            Some(Some(ruling)) => Ok(Decision::ruled(decision, ruling)),
+            Some(None) => {
+                self.connections.hooked_client(slot).decision = decision;
+                Err(Interrupt::Blocked(PauseReason::Extension))
+            }
+        }
+    }
+
+    /// Admits a `$delayed` message. A rejection is reported to the publisher now; all other results
+    /// are determined when the message is due.
+    #[cold]
+    pub(in crate::engine) fn admit_delayed(
+        &mut self,
+        now: Millis,
+        slot: ConnectionSlot,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+    ) -> Handled<Admitted> {
+        if let (Some(gate), Some(client)) = (&self.gating.gate, self.sessions.get(session))
+            && let Some((seconds, topic)) = self.config.delay_of(publish.topic)
+            && Self::may_delay(&client.authorizer, seconds, &Publish { topic: &topic, ..*publish })
+            && let Some(checks) = gate.checks(&topic)
+        {
+            self.check_budget(now, slot).inspect_err(|_| self.uncount_publish(slot, publish))?;
+            let real = Publish { topic: &topic, ..*publish };
+            let decision = self.judge(now, session, &real, &checks, Purpose::Delay);
+            if let Some(decision) = decision.filter(|decision| decision.is_refusal()) {
+                self.report_of(now, session, &decision, &real);
+                return Ok(Admitted::Decided(decision));
+            }
+        }
+        Ok(Admitted::Delay)
+    }
+
+    #[inline]
+    fn judge(
+        &mut self,
+        now: Millis,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        checks: &Checks,
+        purpose: Purpose,
+    ) -> Option<Box<Decision>> {
+        let gate = self.gating.gate.as_mut()?;
+        let Author { client_id, username } = self.sessions.author(session)?;
+        let slot = self.sessions.get(session)?.connection;
+        let connection = slot.and_then(|slot| self.connections.at(slot));
+        let address = connection.and_then(|connection| self.connections.address(connection.id));
+        let username = name_of(username);
+        let arrival = GateInput { publish, client_id, username, address, now, purpose };
+        let memory = slot.map(|slot| &mut visitor(&mut self.gating.visitors, slot).memory);
+        let passage = gate.judge(checks, &arrival, memory);
+        self.gating.steps += passage.steps;
+        passage.decision
+    }
+
+    fn report_of(
+        &mut self,
+        now: Millis,
+        session: SessionSlot,
+        decision: &Decision,
+        publish: &Publish<'_>,
+    ) {
+        if !decision.failures.is_empty() && self.durable.has_feeds() {
+            let stamp = self.proposals().stamp_of(now, session);
+            self.report(&decision.failures, &stamp, Some(publish));
+            self.offer_events_of(session);
+        }
+    }
+
+    /// Applies a validation decision. `None`: the message is rejected and the publisher notified.
+    #[inline(never)]
+    pub(in crate::engine) fn follow_decision(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        decision: Box<Decision>,
+    ) -> Option<Outcome> {
+        let made = self.made_by(now, id, session, publish, &decision)?;
+        let route = self.router.take_route(made.topic, &self.sessions);
+        let outcome = self.route_publish(now, session, &made, route, made.topic == publish.topic);
+        if let Some(client) = self.sessions.get(session).filter(|_| !decision.also.is_empty()) {
+            let (client_id, username) =
+                (client.client_id.clone(), client.identity.username.clone());
+            let author = Author { client_id: client_id.as_str(), username: username.as_deref() };
+            self.publish_further(now, &decision.also, author);
+        }
+        Some(outcome)
+    }
+
+    /// The message to route after validation. `None`: it is rejected and the publisher notified.
+    pub(in crate::engine) fn made_by<'a>(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'a>,
+        decision: &'a Decision,
+    ) -> Option<Publish<'a>> {
+        let made = match &decision.verdict {
+            MessageAction::Pass => Some(*publish),
+            MessageAction::Changed(made) => self.packet_of(now, made),
+            MessageAction::Refuse | MessageAction::Disconnect => None,
+        };
+        let Some(made) = made else {
+            self.refuse(now, id, session, publish, decision);
+            return None;
+        };
+        if decision.verdict != MessageAction::Pass {
+            let why = || decision.words(publish.topic);
+            self.outputs()
+                .tap(|tap| tap.taken(session, publish, TraceVerdict::None, why().redacted()));
+        }
+        // The transformed message keeps the original's QoS and packet ID.
+        Some(Publish { qos: publish.qos, packet_id: publish.packet_id, ..made })
+    }
+
+    fn refuse(
+        &mut self,
+        now: Millis,
+        id: ConnectionId,
+        session: SessionSlot,
+        publish: &Publish<'_>,
+        decision: &Decision,
+    ) {
+        let (code, reason) = (decision.code(), decision.reason());
+        let verdict = self.count_refusal(decision);
+        self.outputs().tap(|tap| tap.taken(session, publish, verdict, reason.redacted()));
+        if code.is_error() {
+            self.emit_dropped(now, session, publish, code);
+        }
+        // In MQTT 3, only a disconnect makes the client resend.
+        let is_for_later = decision.remark.as_ref().is_some_and(|remark| remark.is_transient)
+            && publish.packet_id.is_some()
+            && !self.connections.version(slot_of(id)).is_v5();
+        if decision.verdict != MessageAction::Disconnect && !is_for_later {
+            return self.acknowledge_refusal(id, session, publish, (code, reason.reveal().into()));
+        }
+        if self.connections.version(slot_of(id)).is_v5() {
+            let packet = Packet::Disconnect(Disconnect::new(code));
+            self.outputs().send_explained(slot_of(id), packet, reason.reveal());
+        }
+        self.note(now, id, ClientEventKind::Disconnected, reason.to_string());
+        self.outputs().tap(move |tap| tap.closed(id, Some(code.into())));
+        self.emit_disconnected(now, id, || disconnect_reason(Some(code.into())));
+        self.hang_up(now, id, WillAction::Published);
+    }
+
+    /// Runs the connection-level checks on disconnect, and drops the validation state.
+    #[inline]
+    pub(in crate::engine) fn leave_gate(&mut self, now: Millis, id: ConnectionId, of: SessionSlot) {
+        if let Some(visitor) = self.gating.visitors.get_mut(slot_of(id) as usize)
+            && let memory @ Some(_) = std::mem::take(visitor).memory
+            && let (Some(gate), Some(session)) = (&mut self.gating.gate, self.sessions.get(of))
+        {
+            let failures = gate.part(now, session.client_id.as_str(), memory);
+            if !failures.is_empty() {
+                let stamp = self.proposals().stamp_of(now, of);
+                self.report(&failures, &stamp, None);
+            }
+        }
+    }
+}

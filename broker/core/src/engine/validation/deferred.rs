@@ -1,0 +1,156 @@
+//! Validates wills and delayed messages when they become due.
+
+use std::collections::VecDeque;
+
+use broker_admin_api::TraceVerdict;
+
+use crate::codec::packet::Publish;
+use crate::engine::Engine;
+use crate::engine::publish::{Publisher, Scope, expiry};
+use crate::engine::trace::Source;
+use crate::feed::Stamp;
+use crate::hooks::{HookResult, Ticket};
+use crate::router::{Author, Message};
+use crate::types::{ClientId, Millis};
+use crate::validation::{Decision, MessageAction, Purpose};
+
+/// Maximum messages awaiting a hook result. Further delayed messages stay in their store.
+const WAITING_MAX: usize = 64;
+
+/// Wills and delayed messages queued for hook results. The session count bounds the wills.
+#[derive(Debug, Default)]
+pub(super) struct DeferredQueue {
+    /// The sequence number of the first entry.
+    first: u64,
+    waiting: VecDeque<Waiting>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    message: Message,
+    source: (&'static str, ClientId, Option<Box<str>>),
+    decision: Option<Box<Decision>>,
+    ruling: Option<HookResult>,
+}
+
+impl Engine {
+    /// Validates and publishes an already authorised will or delayed message.
+    pub(in crate::engine) fn publish_due(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        publisher: Publisher,
+        source: Source<'_>,
+    ) {
+        let Source(kind, client_id, username) = source;
+        let author = Author { client_id, username };
+        let decision = self.gating.judge_alone(now, author, publish, Purpose::Publish);
+        if let Some(decision) = &decision {
+            self.report(&decision.failures, &Stamp::of(now, client_id, username), Some(publish));
+        }
+        let DeferredQueue { first, waiting } = &self.gating.due;
+        let (ticket, is_first) = (Ticket::Due(first + waiting.len() as u64), waiting.is_empty());
+        let ask = |made: &Publish<'_>| {
+            let is_seen = self.gating.hooks.as_ref().is_some_and(|hooks| hooks.sees(made.topic));
+            is_seen.then(|| self.ask_hooks_alone(now, ticket, author, made))
+        };
+        match Decision::outcome(decision.as_deref(), now, publish, ask).flatten() {
+            None => self.follow_due(now, publish, publisher, source, decision),
+            Some(Some(ruling)) if is_first => {
+                self.follow_due(now, publish, publisher, source, Decision::ruled(decision, ruling));
+            }
+            Some(ruling) => {
+                // The message came from a packet, so it fits in one.
+                let Ok(message) = Message::new(publish, expiry(now, publish)) else { return };
+                let source = (kind, ClientId::new(client_id), username.map(Box::from));
+                self.gating.due.waiting.push_back(Waiting { message, source, decision, ruling });
+            }
+        }
+    }
+
+    /// Whether a will or a delayed message waits for an extension. It is lost if the engine ends now.
+    #[must_use]
+    pub fn holds_due(&self) -> bool {
+        !self.gating.due.waiting.is_empty()
+    }
+
+    /// Whether the validation queue can accept another delayed message.
+    pub(in crate::engine) fn takes_due(&self) -> bool {
+        self.gating.due.waiting.len() < WAITING_MAX
+    }
+
+    pub(in crate::engine) fn due_ruled(&mut self, now: Millis, number: u64, ruling: HookResult) {
+        let DeferredQueue { first, waiting } = &mut self.gating.due;
+        if let Some(one) = number.checked_sub(*first).and_then(|at| waiting.get_mut(at as usize)) {
+            one.ruling = Some(ruling);
+        }
+        while let Some(one) = self.gating.due.waiting.pop_front_if(|one| one.ruling.is_some()) {
+            self.gating.due.first += 1;
+            let Waiting { message, source: (kind, client_id, username), decision, ruling } = one;
+            let (Some(publish), Some(ruling)) = (message.publish_at(now), ruling) else { continue };
+            let source = Source(kind, client_id.as_str(), username.as_deref());
+            let decision = Decision::ruled(decision, ruling);
+            self.follow_due(now, &publish, Publisher::gone(&client_id), source, decision);
+        }
+    }
+
+    fn follow_due(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        publisher: Publisher,
+        source: Source<'_>,
+        decision: Option<Box<Decision>>,
+    ) {
+        let author = Author { client_id: source.1, username: source.2 };
+        let Some(decision) = decision else {
+            return self.enter(now, publish, publisher, source, Some(author));
+        };
+        let Decision { verdict, also, .. } = &*decision;
+        match verdict {
+            MessageAction::Pass => self.enter(now, publish, publisher, source, Some(author)),
+            MessageAction::Changed(made) => {
+                let Some(made) = self.packet_of(now, made) else { return };
+                let why = || decision.words(publish.topic).to_string();
+                self.outputs().tap(|tap| tap.judged(source, publish, TraceVerdict::None, why));
+                let author = Some(author).filter(|_| made.topic == publish.topic);
+                self.enter(now, &made, publisher, source, author);
+            }
+            MessageAction::Refuse | MessageAction::Disconnect => {
+                let (verdict, why) =
+                    (self.count_refusal(&decision), || decision.reason().to_string());
+                self.outputs().tap(|tap| tap.judged(source, publish, verdict, why));
+            }
+        }
+        self.publish_further(now, also, author);
+    }
+
+    /// Publishes the additional messages that validation produced.
+    pub(super) fn publish_further(&mut self, now: Millis, further: &[Message], of: Author<'_>) {
+        let source = Source("a copy published by a schema", of.client_id, of.username);
+        for made in further {
+            if let Some(made) = self.packet_of(now, made) {
+                self.enter(now, &made, Publisher::Gone(0), source, None);
+            }
+        }
+    }
+
+    /// A retained message has no `author` if validation chose its topic, as no ACL covers that.
+    fn enter(
+        &mut self,
+        now: Millis,
+        publish: &Publish<'_>,
+        publisher: Publisher,
+        source: Source<'_>,
+        author: Option<Author<'_>>,
+    ) {
+        let mut proposals = self.proposals();
+        if publish.retain {
+            let message = proposals.to_retain(publish, author);
+            proposals.propose_retained(now, publish, message);
+        }
+        proposals.offer_due(now, publish, source.1, source.2);
+        self.outputs().tap(|tap| tap.entered(now, source, publish));
+        self.route(now, publish, publisher, Scope::All);
+    }
+}

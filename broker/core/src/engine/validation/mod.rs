@@ -1,0 +1,154 @@
+//! Calls [message validation](crate::validation) (schemas and extension hooks) and applies the results.
+
+mod budget;
+mod client;
+mod deferred;
+
+use std::collections::VecDeque;
+
+use broker_admin_api::TraceVerdict;
+use broker_policy::realm::name_of;
+
+pub(super) use budget::PASS_STEPS_MAX;
+
+use super::{DropReason, Engine};
+use crate::codec::packet::Publish;
+use crate::connection::ConnectionSlot;
+use crate::feed::Stamp;
+use crate::hooks::Hooks;
+use crate::router::{Author, Message, RouteChecks};
+use crate::types::{ConnectionId, Millis};
+use crate::validation::{Decision, Failure, Gate, GateInput, Memory, Purpose};
+
+/// An engine's validation state. It allocates nothing until a message is validated.
+#[derive(Debug, Default)]
+pub(super) struct ValidationState {
+    pub(super) gate: Option<Box<dyn Gate>>,
+    pub(super) hooks: Option<Box<dyn Hooks>>,
+    /// Indexed by connection slot.
+    visitors: Vec<PublisherState>,
+    /// The validation work done since the budget was last reset.
+    pub(super) steps: u64,
+    /// Connections whose next PUBLISH waits for validation budget, without duplicates.
+    waiting: VecDeque<ConnectionId>,
+    /// When the first of them began to wait.
+    since: Millis,
+    /// Whether the current packet has already waited for budget, and so is exempt.
+    pub(super) has_waited: bool,
+    /// Wills and delayed messages that wait for extensions.
+    due: deferred::DeferredQueue,
+}
+
+/// The schema and extension state of one connection.
+#[derive(Debug, Default)]
+struct PublisherState {
+    memory: Memory,
+    hooks_memory: Memory,
+}
+
+impl Engine {
+    /// Sets the validator for all messages subsequently published on this engine.
+    pub fn set_gate(&mut self, gate: Option<Box<dyn Gate>>) {
+        self.gating.gate = gate;
+        self.router.forget_checks();
+    }
+
+    /// Validates a message as a dry run, without counting it. `None`: it passes unchanged.
+    pub fn try_gate(
+        &mut self,
+        now: Millis,
+        author: Author<'_>,
+        publish: &Publish<'_>,
+    ) -> Option<Box<Decision>> {
+        self.gating.judge_alone(now, author, publish, Purpose::Trial)
+    }
+
+    /// Counts a rejected message and returns its trace verdict. A discard is not an error.
+    fn count_refusal(&mut self, decision: &Decision) -> TraceVerdict {
+        match &decision.remark {
+            None => self.counters.dropped.count(DropReason::SchemaRefused),
+            Some(it) if it.code.is_error() => {
+                self.counters.dropped.count(DropReason::ExtensionRefused)
+            }
+            Some(_) => return TraceVerdict::None,
+        }
+        TraceVerdict::Refused
+    }
+
+    /// Emits failure events for rules, and stores a flagged message for review.
+    fn report(&mut self, failures: &[Failure], stamp: &Stamp, publish: Option<&Publish<'_>>) {
+        for failure in failures {
+            self.deliveries().emit_failure(failure, stamp, publish);
+            if let (Some(publish), Some((feed, stamp))) = (publish, failure.review(stamp))
+                && self.durable.has_feeds()
+            {
+                self.proposals().offer_to(Some(&feed), publish, stamp);
+            }
+        }
+    }
+
+    /// Converts a message produced by validation to a packet, with its expiry capped.
+    pub(super) fn packet_of<'a>(&self, now: Millis, made: &'a Message) -> Option<Publish<'a>> {
+        let mut publish = made.publish_at(now)?;
+        self.cap_expiry(&mut publish);
+        Some(publish)
+    }
+
+    /// Applies the configured maximum to a message's expiry interval.
+    pub(super) fn cap_expiry(&self, publish: &mut Publish<'_>) {
+        if let max @ 1.. = self.config.mqtt.message_expiry_max_seconds {
+            let seconds = &mut publish.properties.message_expiry_seconds;
+            *seconds = Some(seconds.map_or(max, |seconds| seconds.min(max)));
+        }
+    }
+}
+
+impl ValidationState {
+    /// Returns the hooks and their state for this connection.
+    #[inline]
+    pub(super) fn hooks_with(
+        &mut self,
+        slot: Option<ConnectionSlot>,
+    ) -> (Option<&mut Box<dyn Hooks>>, Option<&mut Memory>) {
+        (self.hooks.as_mut(), slot.map(|slot| &mut visitor(&mut self.visitors, slot).hooks_memory))
+    }
+
+    /// Drops the state of a closing connection.
+    pub(super) fn forget(&mut self, slot: ConnectionSlot) {
+        self.visitors.get_mut(slot as usize).map(std::mem::take);
+    }
+
+    /// The checks that apply to a topic.
+    fn checks(&self, topic: &str) -> RouteChecks {
+        let checks = self.gate.as_ref().and_then(|gate| gate.checks(topic));
+        match (checks, self.hooks.as_ref().is_some_and(|hooks| hooks.sees(topic))) {
+            (None, false) => RouteChecks::None,
+            (checks, is_hooked) => RouteChecks::Some(checks, is_hooked),
+        }
+    }
+
+    /// Validates a message that has no connection.
+    fn judge_alone(
+        &mut self,
+        now: Millis,
+        Author { client_id, username }: Author<'_>,
+        publish: &Publish<'_>,
+        purpose: Purpose,
+    ) -> Option<Box<Decision>> {
+        let gate = self.gate.as_mut()?;
+        let checks = gate.checks(publish.topic)?;
+        let username = name_of(username);
+        let arrival = GateInput { publish, client_id, username, address: None, now, purpose };
+        let passage = gate.judge(&checks, &arrival, None);
+        self.steps += passage.steps;
+        passage.decision
+    }
+}
+
+fn visitor(visitors: &mut Vec<PublisherState>, slot: u32) -> &mut PublisherState {
+    let slot = slot as usize;
+    if visitors.len() <= slot {
+        visitors.resize_with(slot + 1, PublisherState::default);
+    }
+    &mut visitors[slot]
+}

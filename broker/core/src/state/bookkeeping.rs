@@ -1,0 +1,159 @@
+//! Unsharded bookkeeping of the replicated state: totals, proposers and sessions per process. Pure.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::delayed::Delayed;
+use super::sessions::broadcast::Broadcasts;
+use super::sessions::bulk_cleanup::Cleanups;
+use super::sessions::index::IndexEntry;
+use super::sessions::record::SessionRecord;
+use super::work_budget::{Garbage, Meter};
+use super::{OperationOutcome, SessionHolder};
+use crate::topic::is_shared;
+use crate::types::NodeId;
+
+/// Totals over all durable sessions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct SessionTotals {
+    /// Sessions.
+    pub sessions: u64,
+    /// Queued and in-flight messages in all sessions.
+    pub messages: u64,
+    /// Their bytes, counted in each session.
+    pub bytes: u64,
+    /// Delayed messages.
+    pub delayed_messages: u64,
+    /// Their bytes.
+    pub delayed_bytes: u64,
+    /// Idempotency keys.
+    pub idempotency_keys: u64,
+    /// Operations applied since the process started.
+    pub operations: u64,
+    /// Messages dropped by full queues since the process started, counted per session.
+    pub full: u64,
+    /// Sessions expired since the process started.
+    pub expired: u64,
+    /// Totals for offline sessions.
+    pub away: OfflineTotals,
+}
+
+/// Durable sessions whose clients are not connected anywhere.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OfflineTotals {
+    /// Sessions.
+    pub sessions: u64,
+    /// Their Subscriptions, shared ones included.
+    pub subscriptions: u64,
+    /// Shared Subscriptions among them.
+    pub shared_subscriptions: u64,
+}
+
+impl OfflineTotals {
+    fn of(record: &SessionRecord) -> Self {
+        let shared = record.subscriptions.iter().filter(|s| is_shared(&s.filter)).count();
+        Self {
+            sessions: 1,
+            subscriptions: record.subscriptions.len() as u64,
+            shared_subscriptions: shared as u64,
+        }
+    }
+
+    const fn add(&mut self, other: Self) {
+        self.sessions += other.sessions;
+        self.subscriptions += other.subscriptions;
+        self.shared_subscriptions += other.shared_subscriptions;
+    }
+
+    const fn subtract(&mut self, other: Self) {
+        self.sessions -= other.sessions;
+        self.subscriptions -= other.subscriptions;
+        self.shared_subscriptions -= other.shared_subscriptions;
+    }
+}
+
+/// The deduplication state of one proposer.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Proposer {
+    pub(super) start: u64,
+    /// Its latest batch.
+    pub(super) last: u64,
+    /// The outcomes of batches that it may retry.
+    pub(super) outcomes: BTreeMap<u64, Vec<OperationOutcome>>,
+}
+
+/// The state that belongs to no shard.
+#[derive(Debug, Default)]
+pub(super) struct Bookkeeping {
+    pub(super) attachments: u64,
+    pub(super) proposers: BTreeMap<NodeId, Proposer>,
+    pub(super) delayed: Delayed,
+    pub(super) keys: super::idempotency::Keys,
+    pub(super) broadcasts: Broadcasts,
+    pub(super) sweeps: Cleanups,
+    pub(super) totals: SessionTotals,
+    /// Sessions whose clients are connected, by process.
+    pub(super) held: BTreeMap<(NodeId, u64), u64>,
+    /// Members of feeds that are woken at the end of the batch.
+    pub(super) woken: Vec<std::task::Waker>,
+    /// Wakes this node's task that validates wills and delayed messages.
+    pub(super) judge: Option<std::task::Waker>,
+    /// Wakes this node's task that proposes the next batch of incremental work.
+    pub(super) keeper: Option<std::task::Waker>,
+    pub(super) work: Meter,
+    /// Emptied after each entry.
+    pub(super) garbage: Vec<Garbage>,
+    /// A buffer for the receivers of a message.
+    pub(super) matched: Vec<IndexEntry>,
+}
+
+impl Bookkeeping {
+    /// Counts a session as connected to a process.
+    pub(super) fn hold(&mut self, holder: Option<SessionHolder>) {
+        if let Some(holder) = holder {
+            *self.held.entry(process(holder)).or_default() += 1;
+        }
+    }
+
+    /// The opposite of [`Self::hold`].
+    pub(super) fn let_go(&mut self, holder: Option<SessionHolder>) {
+        let Some(process) = holder.map(process) else { return };
+        if let Some(count) = self.held.get_mut(&process) {
+            *count -= 1;
+            if *count == 0 {
+                self.held.remove(&process);
+            }
+        }
+    }
+
+    /// Adds a session to the offline totals.
+    pub(super) fn goes_away(&mut self, record: &SessionRecord) {
+        self.totals.away.add(OfflineTotals::of(record));
+    }
+
+    /// Subtracts a reconnected or deleted session from the offline totals.
+    pub(super) fn comes_back(&mut self, record: &SessionRecord) {
+        self.totals.away.subtract(OfflineTotals::of(record));
+    }
+
+    /// Adds a session to the totals.
+    pub(super) fn enter(&mut self, record: &SessionRecord) {
+        self.totals.sessions += 1;
+        self.hold(record.holder);
+        if record.holder.is_none() {
+            self.goes_away(record);
+        }
+        self.count((0, 0), (record.messages, record.bytes));
+    }
+
+    /// Brings the totals up to date with a session's queue.
+    pub(super) fn count(&mut self, before: (u64, u64), after: (u64, u64)) {
+        self.totals.messages = self.totals.messages + after.0 - before.0;
+        self.totals.bytes = self.totals.bytes + after.1 - before.1;
+    }
+}
+
+const fn process(holder: SessionHolder) -> (NodeId, u64) {
+    (holder.node, holder.start)
+}

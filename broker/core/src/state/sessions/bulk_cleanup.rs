@@ -1,0 +1,333 @@
+//! Batched cleanup of very many sessions after a broker failure or a user change. Pure.
+//!
+//! The triggering entry records the cause. Later entries from the leader scan all sessions, in
+//! shard and client ID order. A cleanup affects only connections that predate its cause.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use broker_policy::realm::{name_of, record_name};
+use broker_policy::{Impact, Policy, RecordKind};
+use serde::{Deserialize, Serialize};
+
+use super::detach::DisconnectOptions;
+use super::record::SessionRecord;
+use crate::cluster_state::Feature;
+use crate::session::UserHash;
+use crate::state::bookkeeping::Bookkeeping;
+use crate::state::work_budget::{CHANGE, LOOK, copy_of};
+use crate::state::{Applier, Ready, ReplicatedState, SHARDS, SessionKey};
+use crate::types::NodeId;
+
+/// Maximum pending cleanups. Beyond it, a user change removes its sessions immediately.
+const SWEEPS_MAX: usize = 64;
+
+/// A cleanup with more names is not merged into the next, which would copy them.
+const NAMES_JOINED_MAX: usize = 4_096;
+
+/// Sessions scanned per lock acquisition.
+const PORTION: usize = 128;
+
+/// The pending cleanups. Persisted in snapshots.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::state) struct Cleanups {
+    /// The first one is under way.
+    waiting: Vec<Cleanup>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Cleanup {
+    cause: Arc<Cause>,
+    /// The last attachment before the cause.
+    attachment: u64,
+    cursor: Cursor,
+}
+
+/// The position of a session scan.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::state) struct Cursor {
+    pub(in crate::state) shard: usize,
+    /// The last session scanned in that shard.
+    passed: Option<SessionKey>,
+}
+
+impl Cursor {
+    pub(in crate::state) fn passed(&self) -> Option<&str> {
+        self.passed.as_ref().map(SessionKey::as_str)
+    }
+
+    /// Advances past a session or, given `None`, to the next shard.
+    pub(super) fn pass(&mut self, session: Option<SessionKey>) {
+        self.shard += usize::from(session.is_none());
+        self.passed = session;
+    }
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Cause {
+    /// This process and the node's earlier ones have terminated. Their sessions are detached.
+    Gone { node: NodeId, start: u64 },
+    /// The policy changed for these users, or for all. Sessions that it no longer admits are
+    /// removed. Sessions of `barred` users are removed even if the name is readmitted meanwhile.
+    ShutOut { users: Option<BTreeSet<String>>, barred: BTreeSet<String> },
+    /// The user is erased. Its sessions end.
+    Forgotten { name: String },
+}
+
+impl Cleanup {
+    /// Whether this cleanup can merge into that of the next policy. It cannot if a barred name is
+    /// readmitted, since it would remove that user's new sessions.
+    fn can_begin_later(&self, policy: &Policy) -> bool {
+        let Cause::ShutOut { users, barred } = &*self.cause else { return false };
+        let is_still_barred = |name: &String| match policy.client(name) {
+            Some(client) => client.disabled,
+            None => policy.admits(Some(name), name).is_err(),
+        };
+        (self.cursor.shard, self.cursor.passed()) == (0, None)
+            && users.as_ref().map_or(0, BTreeSet::len) + barred.len() <= NAMES_JOINED_MAX
+            && barred.iter().all(is_still_barred)
+    }
+
+    fn detaches(&self, record: &SessionRecord) -> bool {
+        let Cause::Gone { node, start } = *self.cause else { return false };
+        record.attachment <= self.attachment
+            && record.holder.is_some_and(|holder| holder.node == node && holder.start <= start)
+    }
+
+    fn ends(&self, record: &SessionRecord, policy: &Policy) -> bool {
+        let username = record.username.as_deref();
+        let is_meant = match &*self.cause {
+            Cause::Gone { .. } => false,
+            Cause::Forgotten { name } => name_of(username) == Some(name),
+            Cause::ShutOut { users, barred } => {
+                is_among(users.as_ref(), username)
+                    && (username.is_some_and(|name| barred.contains(name))
+                        || policy.admits(username, record.client_id.as_str()).is_err())
+            }
+        };
+        is_meant && record.attachment <= self.attachment && !record.is_remnant()
+    }
+}
+
+/// `users` are names of records, and `None` stands for everyone.
+fn is_among(users: Option<&BTreeSet<String>>, username: Option<&str>) -> bool {
+    users.is_none_or(|users| username.is_some_and(|name| users.contains(record_name(name))))
+}
+
+impl Cleanups {
+    pub(in crate::state) const fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Whether a pending cleanup detaches the sessions of this process.
+    pub(in crate::state) fn is_leaving(&self, process: (NodeId, u64)) -> bool {
+        self.waiting.iter().any(|sweep| {
+            matches!(*sweep.cause, Cause::Gone { node, start } if node == process.0 && start >= process.1)
+        })
+    }
+}
+
+impl Bookkeeping {
+    fn begin_sweep(&mut self, cause: Cause) {
+        // Wills are urgent.
+        let at = if matches!(cause, Cause::Gone { .. }) { 0 } else { self.sweeps.waiting.len() };
+        let (cause, attachment) = (Arc::new(cause), self.attachments);
+        self.sweeps.waiting.insert(at, Cleanup { cause, attachment, cursor: Cursor::default() });
+    }
+}
+
+impl ReplicatedState {
+    /// Ends the sessions within `impact` whose users are deleted or no longer admitted.
+    pub(crate) fn shut_out(&self, impact: &Impact, earlier: &Policy, policy: &Policy) {
+        let users = match impact {
+            Impact::Everyone => None,
+            Impact::Users(users) => Some(users),
+        };
+        let is_deleted =
+            |name: &str| earlier.client(name).is_some() && policy.client(name).is_none();
+        let hashes = users.map(|users| UserHash::all(users.iter().map(String::as_str)));
+        if !self.needs_sweep(&self.control(), hashes.as_ref(), |name| is_among(users, name)) {
+            return self.end_sessions_of(impact, |name, client_id| {
+                is_among(users, name)
+                    && (name.is_some_and(is_deleted) || policy.admits(name, client_id).is_err())
+            });
+        }
+        let mut barred = BTreeSet::new();
+        for key in policy.records().keys_changed_since(earlier.records()) {
+            let is_suspended = policy.client(key.name()).is_some_and(|client| client.disabled);
+            if key.kind() == RecordKind::Client && (is_suspended || is_deleted(key.name())) {
+                barred.insert(key.name().to_owned());
+            }
+        }
+        let mut control = self.control();
+        let mut users = users.cloned();
+        if self.has_feature(Feature::BoundedSearches)
+            && let Some(last) = control.sweeps.waiting.pop_if(|last| last.can_begin_later(policy))
+            && let Cause::ShutOut { users: others, barred: more } = &*last.cause
+        {
+            users = users.zip(others.as_ref()).map(|(users, others)| &users | others);
+            barred.extend(more.iter().cloned());
+        }
+        control.begin_sweep(Cause::ShutOut { users, barred });
+        control.wake_keeper();
+    }
+
+    /// Whether these users (or all) have too many sessions for one batch, and a cleanup can start.
+    fn needs_sweep(
+        &self,
+        control: &Bookkeeping,
+        users: Option<&BTreeSet<UserHash>>,
+        is_meant: impl Fn(Option<&str>) -> bool,
+    ) -> bool {
+        let few = (self.at_once / 10) as usize;
+        let count = |users, number| {
+            let shard = self.sessions.shard_at(number);
+            shard
+                .of_users(users)
+                .filter(|it| is_meant(it.username.as_deref()))
+                .take(few + 1)
+                .count()
+        };
+        self.has_feature(Feature::Sweeps)
+            && control.sweeps.waiting.len() < SWEEPS_MAX
+            && control.totals.sessions > few as u64
+            && users.is_none_or(|users| (0..SHARDS).map(|at| count(users, at)).sum::<usize>() > few)
+    }
+
+    /// Removes sessions immediately, dropping their wills. Tests at least those within `impact`.
+    pub(in crate::state) fn end_sessions_of(
+        &self,
+        impact: &Impact,
+        is_gone: impl Fn(Option<&str>, &str) -> bool,
+    ) {
+        let users = match impact {
+            Impact::Everyone => None,
+            Impact::Users(users) => Some(UserHash::all(users.iter().map(String::as_str))),
+        };
+        let key_if_gone = |it: &Arc<SessionRecord>| {
+            (!it.is_remnant() && is_gone(it.username.as_deref(), it.client_id.as_str()))
+                .then(|| it.client_id.clone())
+        };
+        for number in 0..SHARDS {
+            let gone: Vec<SessionKey> = match &users {
+                Some(users) => {
+                    self.sessions.shard_at(number).of_users(users).filter_map(key_if_gone).collect()
+                }
+                None => self.sessions.shard_at(number).iter().filter_map(key_if_gone).collect(),
+            };
+            for key in gone {
+                let mut control = self.control();
+                let record = self.remove(&mut control, key.as_str());
+                control.garbage.push(Box::new(record));
+                self.publish_totals(&control);
+            }
+        }
+    }
+}
+
+impl Applier<'_> {
+    /// Detaches the connections of this process and of the node's earlier processes.
+    pub(in crate::state) fn process_gone(&mut self, node: NodeId, start: u64) {
+        self.dismiss_members(|holder| holder.node == node && holder.start <= start);
+        self.dismiss_from_groups(node, start);
+        self.store.wills.lock().orphan(|holder| holder.node == node && holder.start <= start);
+        let holds_any = self.control.held.range((node, 0)..=(node, start)).next().is_some();
+        if !holds_any || self.control.sweeps.is_leaving((node, start)) {
+            return;
+        }
+        let is_earlier =
+            |it: &Cleanup| matches!(*it.cause, Cause::Gone { node: of, .. } if of == node);
+        self.control.sweeps.waiting.retain(|sweep| !is_earlier(sweep));
+        self.control.begin_sweep(Cause::Gone { node, start });
+        match self.store.has_feature(Feature::Sweeps) {
+            true => self.sweep(self.store.slice().saturating_sub(self.control.work.of_entry())),
+            false => self.sweep(u64::MAX),
+        }
+    }
+
+    /// Defers the erasure of a user's sessions to a bulk cleanup if there are many.
+    pub(in crate::state) fn forgets_later(&mut self, name: &str) -> bool {
+        let cause = Cause::Forgotten { name: name.to_owned() };
+        if self.control.sweeps.waiting.iter().any(|sweep| *sweep.cause == cause) {
+            return true;
+        }
+        let users = UserHash::all([name].into_iter());
+        let are_many =
+            self.store.needs_sweep(&self.control, Some(&users), |it| name_of(it) == Some(name));
+        if are_many {
+            self.control.begin_sweep(cause);
+        }
+        are_many
+    }
+
+    /// Removes a session now if a pending cleanup would, so it cannot resume or publish its will.
+    pub(in crate::state) fn end_if_doomed(&mut self, client_id: &str) {
+        let ends = |sweep: &Cleanup| {
+            !matches!(*sweep.cause, Cause::Gone { .. })
+                && self
+                    .store
+                    .sessions
+                    .shard(client_id)
+                    .get(client_id)
+                    .is_some_and(|it| sweep.ends(it, self.context.policy))
+        };
+        if self.control.sweeps.waiting.iter().any(ends) {
+            self.store.sessions.shard(client_id).change(client_id, |record| record.will = None);
+            self.end_session(client_id);
+        }
+    }
+
+    /// Drops the will of a failed broker's client that reconnects before the cleanup reaches it.
+    /// `is_back` receives the session's user.
+    pub(super) fn spare_will(&self, client_id: &str, is_back: impl Fn(Option<&str>) -> bool) {
+        let sweeps = &self.control.sweeps.waiting;
+        if !sweeps.is_empty()
+            && let Some(record) = self.store.sessions.shard(client_id).get_mut(client_id)
+            && sweeps.iter().any(|sweep| sweep.detaches(record))
+            && is_back(record.username.as_deref())
+        {
+            record.will = None;
+        }
+    }
+
+    /// Advances the first cleanup within the `work` budget.
+    pub(in crate::state) fn sweep(&mut self, work: u64) {
+        let Some(mut sweep) = self.control.sweeps.waiting.first().cloned() else { return };
+        let end = self.control.work.total.saturating_add(work);
+        while sweep.cursor.shard < SHARDS && self.control.work.total < end {
+            let passed = self.sweep_portion(&sweep, end);
+            sweep.cursor.pass(passed);
+        }
+        let sweeps = &mut self.control.sweeps;
+        match sweep.cursor.shard {
+            SHARDS.. => drop(sweeps.waiting.remove(0)),
+            _ => sweeps.waiting[0] = sweep,
+        }
+    }
+
+    /// Processes the next few sessions of a shard, and returns the last.
+    fn sweep_portion(&mut self, sweep: &Cleanup, end: u64) -> Option<SessionKey> {
+        let shard = self.store.sessions.shard_at(sweep.cursor.shard);
+        let records: Vec<_> = shard.iter_after(sweep.cursor.passed()).take(PORTION).collect();
+        let last = records.last()?.client_id.clone();
+        self.control.work.total += records.len() as u64 * LOOK;
+        let meant =
+            records.iter().filter(|it| sweep.detaches(it) || sweep.ends(it, self.context.policy));
+        let meant: Vec<_> =
+            meant.map(|it| (it.client_id.clone(), it.holder, copy_of(it))).collect();
+        drop(shard);
+        for (key, holder, copy) in meant {
+            self.end_if_doomed(key.as_str());
+            if let (Cause::Gone { .. }, Some(holder)) = (&*sweep.cause, holder) {
+                // The process may be alive and merely unreachable.
+                self.applied.ready.push(Ready { holder, client_id: key.clone() });
+                self.part(key.as_str(), None, DisconnectOptions::default(), &[]);
+                self.control.work.total += CHANGE + copy;
+            }
+            if self.control.work.total >= end {
+                return Some(key);
+            }
+        }
+        Some(last)
+    }
+}

@@ -1,0 +1,321 @@
+//! Detach, unsubscribe and session removal, with reassignment of shared subscription messages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::entry::{Entry, Progress};
+use super::group::Group;
+use super::index::Place;
+use super::is_membership;
+use super::record::{SPAN_MAX, SessionRecord};
+use super::shard::Incoming;
+use crate::session::ReaderTag;
+use crate::state::publish::DueWill;
+use crate::state::work_budget::{CHANGE, MESSAGE};
+use crate::state::{
+    Applier, GroupForm, OperationOutcome, Pick, Ready, SessionHolder, SessionKey, SessionRef,
+    shard_of,
+};
+use crate::topic::is_shared;
+use crate::types::{ClientId, Millis, NodeId, QoS};
+
+/// The changes that a client's DISCONNECT makes to its session.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::state) struct DisconnectOptions {
+    pub(in crate::state) is_will_dropped: bool,
+    /// A new Session Expiry Interval.
+    pub(in crate::state) expiry_seconds: Option<u32>,
+}
+
+impl Applier<'_> {
+    /// Detaches a session. Without `sent_to`, any message may have been sent. `live` lists its
+    /// groups with connected non-durable members.
+    pub(in crate::state) fn part(
+        &mut self,
+        client_id: &str,
+        sent_to: Option<u64>,
+        farewell: DisconnectOptions,
+        live: &[&str],
+    ) {
+        let now = self.now;
+        let (mut is_over, mut will, mut holder) = (false, None, None);
+        let mut is_member = false;
+        let control = &mut self.control;
+        self.store.sessions.shard(client_id).change(client_id, |record| {
+            record.note_sent(sent_to);
+            holder = record.holder.take();
+            if holder.is_some() {
+                control.goes_away(record);
+            }
+            record.expiry_seconds = farewell.expiry_seconds.unwrap_or(record.expiry_seconds);
+            if farewell.is_will_dropped {
+                record.will = None;
+            }
+            is_member = record.subscriptions.iter().any(|one| is_shared(&one.filter));
+            is_over = record.expiry_seconds == 0;
+            record.expires_at = match record.expiry_seconds {
+                u32::MAX => Millis::NEVER,
+                seconds => now.plus_seconds(seconds),
+            };
+            // The will is due after its delay or when the session ends. [MQTT-3.1.3-9]
+            record.will_at = match &record.will {
+                Some(will) => now.plus_seconds(will.delay_seconds).min(record.expires_at),
+                None => Millis::NEVER,
+            };
+            if record.will_at <= now {
+                record.will_at = Millis::NEVER;
+                will = take_will(record);
+            }
+        });
+        self.control.let_go(holder);
+        if let Some(will) = will {
+            self.publish_will(will);
+        }
+        if is_over {
+            self.end_session(client_id);
+        } else if is_member {
+            self.set_member_node(client_id, None);
+            self.hand_on_unacknowledged(client_id, live);
+        }
+    }
+
+    /// Handles a takeover. The previous connection's will is published unless it has a delay, in
+    /// which case resuming the session cancels it. [MQTT-3.1.3-9]
+    pub(super) fn take_over(&mut self, client_id: &str) {
+        let (mut will, mut holder) = (None, None);
+        let control = &mut self.control;
+        self.store.sessions.shard(client_id).change(client_id, |record| {
+            holder = record.holder.take();
+            if holder.is_some() {
+                control.goes_away(record);
+            }
+            let was_connected = holder.is_some();
+            if was_connected {
+                record.note_sent(None);
+            }
+            record.will_at = Millis::NEVER;
+            let due = take_will(record);
+            will = due.filter(|due| was_connected && due.will.delay_seconds == 0);
+        });
+        self.control.let_go(holder);
+        self.tell_former(client_id, holder);
+        if let Some(will) = will {
+            self.publish_will(will);
+        }
+    }
+
+    /// Notifies the worker that lost the session, so that it closes the connection.
+    fn tell_former(&mut self, client_id: &str, holder: Option<SessionHolder>) {
+        if let Some(holder) = holder {
+            self.applied.ready.push(Ready { holder, client_id: ClientId::new(client_id) });
+        }
+    }
+
+    /// Removes a session, publishes its will and reassigns its shared subscription messages.
+    pub(in crate::state) fn end_session(&mut self, client_id: &str) {
+        let Some(record) = self.store.remove(&mut self.control, client_id) else { return };
+        self.tell_former(client_id, record.holder);
+        let mut record = Arc::unwrap_or_clone(record);
+        if let Some(will) = take_will(&mut record) {
+            self.publish_will(will);
+        }
+        if record.holder.is_some() {
+            record.note_sent(None);
+        }
+        self.control.work.total += CHANGE * (1 + record.subscriptions.len() as u64);
+        self.dissolve(record);
+    }
+
+    /// Reassigns the shared subscription messages in a removed session's first `entries`.
+    pub(super) fn bequeath(&mut self, record: &SessionRecord, entries: usize) {
+        self.control.work.total += entries as u64 * MESSAGE;
+        let left = unacknowledged(record, entries, |_| true);
+        let groups: BTreeSet<Arc<str>> =
+            left.iter().filter_map(|(_, e)| e.share().cloned()).collect();
+        let groups: Vec<&str> = groups.iter().map(|key| &**key).collect();
+        // Try non-durable members. Without any, the messages return for offline durable members.
+        self.hand_on(&record.client_id, left, &groups);
+    }
+
+    /// `leaving` has the last message sent and the groups with connected non-durable members.
+    /// Without it, any message may have been sent.
+    pub(in crate::state) fn unsubscribe(
+        &mut self,
+        session: SessionRef<'_>,
+        filters: &[&str],
+        leaving: Option<(u64, &[&str])>,
+    ) -> OperationOutcome {
+        if !self.is_current(session) {
+            return OperationOutcome::Stale;
+        }
+        self.end_subscriptions(session.client_id, filters, leaving);
+        OperationOutcome::Done
+    }
+
+    /// Removes an offline client's subscription.
+    pub(in crate::state) fn revoke(&mut self, client_id: &str, filter: &str) -> OperationOutcome {
+        let sent_to = match self.store.sessions.shard(client_id).get(client_id) {
+            Some(it) if it.holder.is_none() && it.subscriptions.position(filter).is_some() => {
+                self.control.comes_back(it);
+                it.sent_to
+            }
+            Some(it) if it.holder.is_none() => {
+                let closed = self.store.consumers.lock().close(client_id, filter);
+                return closed.map_or(OperationOutcome::Stale, |_| OperationOutcome::Done);
+            }
+            _ => return OperationOutcome::Stale,
+        };
+        // The group may have no non-durable members, and messages assigned to them would be lost.
+        self.end_subscriptions(client_id, &[filter], Some((sent_to, &[])));
+        if let Some(record) = self.store.sessions.shard(client_id).get(client_id) {
+            self.control.goes_away(record);
+        }
+        OperationOutcome::Done
+    }
+
+    fn end_subscriptions(
+        &mut self,
+        client_id: &str,
+        filters: &[&str],
+        leaving: Option<(u64, &[&str])>,
+    ) {
+        self.catch_up(client_id);
+        let number = shard_of(client_id);
+        let mut has_changed = false;
+        for filter in filters {
+            let mut shard = self.store.sessions.shard_at(number);
+            let Some(slot) = shard.slot_of(client_id) else { continue };
+            let Some(record) = shard.table.at_mut(slot) else { continue };
+            let place = record.subscriptions.position(filter);
+            let Some(place) = place else { continue };
+            let subscription = record.subscriptions.swap_remove(place);
+            let key = record.client_id.clone();
+            let mut index = self.store.sessions.write_index();
+            has_changed |= index.remove(&shard.table, Place::new(number, slot), &subscription);
+            drop((shard, index));
+            if is_membership(&subscription) {
+                // Messages already sent remain in flight. [MQTT-3.10.4-3]
+                if let Some((sent_to, live)) = leaving {
+                    self.hand_on_unsent(&key, filter, sent_to, live);
+                }
+            }
+        }
+        if has_changed {
+            self.store.sessions.index_changed();
+        }
+    }
+
+    /// Updates the session's group memberships after a connect or disconnect.
+    pub(super) fn set_member_node(&self, client_id: &str, node: Option<NodeId>) {
+        let (key, filters) = self.shared_filters(client_id);
+        if let Some(key) = key
+            && !filters.is_empty()
+        {
+            let mut index = self.store.sessions.write_index();
+            filters.iter().for_each(|filter| index.set_node(filter, &key, node));
+            drop(index);
+            self.store.sessions.index_changed();
+        }
+    }
+
+    fn shared_filters(&self, client_id: &str) -> (Option<SessionKey>, Vec<Arc<str>>) {
+        let shard = self.store.sessions.shard(client_id);
+        let Some(record) = shard.get(client_id) else { return (None, Vec::new()) };
+        let shared = record.subscriptions.iter().filter(|s| is_shared(&s.filter));
+        (Some(record.client_id.clone()), shared.map(|s| Arc::clone(&s.filter)).collect())
+    }
+
+    /// Reassigns a disconnected client's unacknowledged messages to connected members. Sent QoS 2
+    /// messages must be completed with this client. [MQTT-4.8.2-4]
+    fn hand_on_unacknowledged(&mut self, client_id: &str, live: &[&str]) {
+        let (key, filters) = self.shared_filters(client_id);
+        let Some(key) = key else { return };
+        let others: Vec<Arc<str>> = {
+            let index = self.store.sessions.read_index();
+            let has_others = |filter: &Arc<str>| {
+                let group = index.groups.get(filter);
+                live.contains(&&**filter) || group.is_some_and(Group::has_connected)
+            };
+            filters.into_iter().filter(has_others).collect()
+        };
+        if others.is_empty() {
+            return;
+        }
+        let is_meant = |share: &str| others.iter().any(|other| **other == *share);
+        let left = match self.store.sessions.shard(client_id).get(client_id) {
+            Some(record) => unacknowledged(record, SPAN_MAX, is_meant),
+            None => return,
+        };
+        let given = self.hand_on(&key, left, live);
+        self.finish_all(client_id, &given);
+    }
+
+    /// Reassigns unsent messages after leaving a group. Messages that no member accepts remain.
+    fn hand_on_unsent(&mut self, key: &SessionKey, filter: &str, sent_to: u64, live: &[&str]) {
+        let left = match self.store.sessions.shard(key.as_str()).get(key.as_str()) {
+            Some(record) => {
+                let mut left = unacknowledged(record, SPAN_MAX, |share| share == filter);
+                left.retain(|(seq, _)| *seq > sent_to);
+                left
+            }
+            None => return,
+        };
+        let given = self.hand_on(key, left, live);
+        self.finish_all(key.as_str(), &given);
+    }
+
+    /// Completes messages that were reassigned.
+    fn finish_all(&mut self, client_id: &str, seqs: &[u64]) {
+        let mut shard = self.store.sessions.shard(client_id);
+        let Some(record) = shard.get_mut(client_id) else { return };
+        self.change_queue(record, |record| {
+            for seq in seqs {
+                record.finish(*seq);
+            }
+        });
+    }
+
+    /// Reassigns group messages in order, and returns those accepted. The groups in `live` may have
+    /// connected non-durable members.
+    fn hand_on(&mut self, from: &SessionKey, left: Vec<(u64, Entry)>, live: &[&str]) -> Vec<u64> {
+        let (limits, log_index) = (self.limits, self.context.log_index);
+        let mut given = Vec::new();
+        for (seq, entry) in left {
+            let share = entry.share().cloned();
+            let (Some(message), Some(key)) = (entry.message(), share) else { continue };
+            if message.expires_at() <= self.now {
+                self.applied.drops.expired += 1;
+                given.push(seq);
+                continue;
+            }
+            let incoming = Incoming::addressed(&message, &limits, log_index, self.now);
+            let has_live = live.contains(&&*key);
+            let form = GroupForm { key: &key, pick: Pick::Next, has_live };
+            if self.share(incoming, form, Some(from)).sessions > 0 {
+                given.push(seq);
+            }
+        }
+        given
+    }
+}
+
+/// A session's reassignable messages for the selected groups, within a limited number of entries.
+/// Sent QoS 2 messages are never reassigned. [MQTT-4.8.2-5]
+fn unacknowledged(
+    record: &SessionRecord,
+    entries_max: usize,
+    is_meant: impl Fn(&str) -> bool,
+) -> Vec<(u64, Entry)> {
+    let places = record.entries_from(0).take(entries_max);
+    let meant = places.filter(|(seq, entry)| {
+        entry.progress() == Progress::Waiting
+            && (entry.qos() == QoS::AtLeastOnce || *seq > record.sent_to)
+            && entry.share().is_some_and(|share| !ReaderTag::is(share) && is_meant(share))
+    });
+    meant.map(|(seq, entry)| (seq, entry.clone())).collect()
+}
+
+pub(in crate::state) fn take_will(record: &mut SessionRecord) -> Option<DueWill> {
+    let will = *record.will.take()?;
+    Some(DueWill { client_id: record.client_id.clone(), username: record.username.clone(), will })
+}

@@ -1,0 +1,47 @@
+//! Incremental cleanup of a removed session's very long queue. Pure.
+//!
+//! The queue becomes a *remnant*: an expired record under an ID that no client can use. Snapshots
+//! store it like any session, and each expiry operation frees one batch.
+
+use std::sync::Arc;
+
+use super::record::SessionRecord;
+use crate::cluster_state::Feature;
+use crate::state::apply::Applier;
+use crate::types::ClientId;
+
+/// The start of a remnant's identifier. [MQTT-1.5.4-2]
+const MARK: char = '\0';
+
+impl SessionRecord {
+    pub(in crate::state) fn is_remnant(&self) -> bool {
+        self.client_id.as_str().starts_with(MARK)
+    }
+}
+
+impl Applier<'_> {
+    /// Disposes of the queue of a session that was removed.
+    pub(super) fn dissolve(&mut self, mut record: SessionRecord) {
+        // A log entry that removes many sessions defers their queues to later entries.
+        let is_spent =
+            !record.is_remnant() && self.control.work.of_entry() > 2 * self.store.slice();
+        let slice = if is_spent { 0 } else { self.store.at_once };
+        if record.queue.len() as u64 <= slice || !self.store.has_feature(Feature::Sweeps) {
+            return self.bequeath(&record, record.queue.len());
+        }
+        self.bequeath(&record, slice as usize);
+        for seq in record.first_seq..record.first_seq + slice {
+            record.finish(seq);
+        }
+        record.trim();
+        let remnant = SessionRecord {
+            client_id: ClientId::new(&format!("{MARK}{}", record.attachment)),
+            username: None,
+            holder: None,
+            expires_at: self.now,
+            subscriptions: Default::default(),
+            ..record
+        };
+        self.store.insert(&mut self.control, Arc::new(remnant));
+    }
+}

@@ -1,0 +1,245 @@
+//! The interface for message validation, which runs between the ACL check and routing. Pure.
+//!
+//! The engine depends only on the [`Gate`] trait, which `broker-validation` implements with schemas.
+//! Extension [hooks](crate::hooks) run afterwards.
+
+use std::any::Any;
+use std::fmt;
+use std::net::SocketAddr;
+
+use broker_admin_api::SchemaOutcome;
+use broker_redact::Sensitive;
+
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::feed::Stamp;
+use crate::hooks::HookResult;
+use crate::router::Message;
+use crate::types::{Millis, QoS};
+
+/// The topic of validation failure events.
+pub const FAILURE_TOPIC: &str = "$events/schema_validation_failed";
+
+/// The name prefix of the feed for a schema's flagged messages. The feed needs no filter. Its
+/// messages keep their topics, with the reason in [`Stamp::note`].
+pub const REVIEW_FEED_PREFIX: &str = "flagged/";
+
+/// The checks for one topic, opaque to all but the [`Gate`] that created them.
+pub type Checks = Box<dyn Any + Send>;
+
+/// Per-connection validation state, which survives replacement of the [`Gate`].
+pub type Memory = Option<Box<dyn Any + Send>>;
+
+/// Validates messages on one thread.
+pub trait Gate: fmt::Debug + Send {
+    /// The checks for a topic; `None` if it needs no validation.
+    fn checks(&self, topic: &str) -> Option<Checks>;
+
+    /// Validates a message against its topic's checks. Only a client's PUBLISH has a `memory`.
+    fn judge(
+        &mut self,
+        checks: &Checks,
+        arrival: &GateInput<'_>,
+        memory: Option<&mut Memory>,
+    ) -> GateResult;
+
+    /// Counts and returns the validation failures caused by a connection closing.
+    fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure>;
+
+    /// Validates a message without a connection. Returns `None` if it passes unchanged.
+    fn decide(&mut self, arrival: &GateInput<'_>) -> Option<Box<Decision>> {
+        let checks = self.checks(arrival.publish.topic)?;
+        self.judge(&checks, arrival, None).decision
+    }
+}
+
+/// A message to validate.
+#[derive(Debug, Clone, Copy)]
+pub struct GateInput<'a> {
+    /// The message, under its real topic. Its Message Expiry Interval counts from `now`.
+    pub publish: &'a Publish<'a>,
+    /// The publisher's Client Identifier.
+    pub client_id: &'a str,
+    /// The publisher's username, without realm or provider.
+    pub username: Option<&'a str>,
+    /// The publisher's address.
+    pub address: Option<SocketAddr>,
+    /// The current time.
+    pub now: Millis,
+    /// Why it is validated.
+    pub purpose: Purpose,
+}
+
+/// Why a message is validated, which determines the counters to update.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// It is published now. All counters are updated.
+    Publish,
+    /// It is delayed, and is validated again when due. Only a rejection is counted.
+    Delay,
+    /// A dry run. No counters are updated.
+    Trial,
+}
+
+/// The result and cost of a validation.
+#[derive(Debug)]
+pub struct GateResult {
+    /// The cost, in metered steps.
+    pub steps: u64,
+    /// `None` if the message passes unchanged.
+    pub decision: Option<Box<Decision>>,
+}
+
+/// The validation result of a message that does not simply pass.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Decision {
+    /// The action to take.
+    pub verdict: MessageAction,
+    /// The failed checks. The first determines the action.
+    pub failures: Vec<Failure>,
+    /// Further messages to publish, such as the retained copy of a Sparkplug birth.
+    pub also: Vec<Message>,
+    /// The extension's reason, if an extension made the final decision.
+    pub remark: Option<HookReason>,
+}
+
+/// An extension's reason for a change or rejection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HookReason {
+    /// The reason, including the extension's name.
+    pub text: Sensitive,
+    /// The reason code for the client. `Success` hides the rejection.
+    pub code: ReasonCode,
+    /// Whether the extension was temporarily unavailable, so that a retry may succeed.
+    pub is_transient: bool,
+}
+
+/// The action to take on a validated message.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum MessageAction {
+    /// Publish it unchanged.
+    #[default]
+    Pass,
+    /// Publish this transformed, flagged or diverted message instead, with the same QoS.
+    Changed(Message),
+    /// Reject it.
+    Refuse,
+    /// Reject it and disconnect the publisher.
+    Disconnect,
+}
+
+/// One failed check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// The schema's name.
+    pub schema: String,
+    /// The field and its error. Never includes the value.
+    pub reason: Sensitive,
+    /// The message's outcome. With `Flagged`, a copy is stored for review.
+    pub outcome: SchemaOutcome,
+}
+
+impl Failure {
+    /// `schema NAME: REASON`.
+    #[must_use]
+    pub fn text(&self) -> Sensitive {
+        self.reason.at(format_args!("schema {}", self.schema))
+    }
+
+    /// The feed and the stamp of the message's copy for review; `None` unless it is flagged.
+    #[must_use]
+    pub fn review(&self, stamp: &Stamp) -> Option<(String, Stamp)> {
+        (self.outcome == SchemaOutcome::Flagged).then(|| {
+            let stamp = Stamp { note: Some(self.reason.reveal().to_owned()), ..stamp.clone() };
+            (format!("{REVIEW_FEED_PREFIX}{}", self.schema), stamp)
+        })
+    }
+
+    /// The event for rules, on [`FAILURE_TOPIC`]. `publish` is `None` for a disconnect.
+    #[must_use]
+    pub fn event(&self, stamp: &Stamp, publish: Option<&Publish<'_>>) -> Option<Message> {
+        let payload = crate::engine::failure_event(self, stamp, publish);
+        let event = Publish {
+            dup: false,
+            qos: QoS::AtMostOnce,
+            retain: false,
+            topic: FAILURE_TOPIC,
+            packet_id: None,
+            properties: PublishProperties::default(),
+            payload: payload.as_bytes(),
+        };
+        Message::new(&event, Millis::NEVER).ok()
+    }
+}
+
+impl Decision {
+    /// Visits the message that results from schema validation; `None` if it was rejected.
+    pub fn outcome<T>(
+        decision: Option<&Self>,
+        now: Millis,
+        publish: &Publish<'_>,
+        look: impl FnOnce(&Publish<'_>) -> T,
+    ) -> Option<T> {
+        match decision.map(|decision| &decision.verdict) {
+            None | Some(MessageAction::Pass) => Some(look(publish)),
+            Some(MessageAction::Changed(made)) => Some(look(&made.publish_at(now)?)),
+            Some(MessageAction::Refuse | MessageAction::Disconnect) => None,
+        }
+    }
+
+    /// Combines the schema decision with the hook result.
+    #[must_use]
+    #[inline]
+    pub fn ruled(decision: Option<Box<Self>>, ruling: HookResult) -> Option<Box<Self>> {
+        let (verdict, remark) = match ruling {
+            HookResult::Pass | HookResult::Filter(..) => return decision,
+            HookResult::Message(made) => {
+                let (code, is_transient) = (ReasonCode::Success, false);
+                (
+                    MessageAction::Changed(made.0),
+                    HookReason { text: made.1.into(), code, is_transient },
+                )
+            }
+            HookResult::Refused(remark) => (MessageAction::Refuse, *remark),
+        };
+        let mut decision = decision.unwrap_or_default();
+        decision.also.retain(|_| verdict != MessageAction::Refuse);
+        (decision.verdict, decision.remark) = (verdict, Some(remark));
+        Some(decision)
+    }
+
+    /// The deciding hook reason or failure, as a Reason String; empty if there is none.
+    #[must_use]
+    pub fn reason(&self) -> Sensitive {
+        let remark = self.remark.as_ref().map(|remark| remark.text.clone());
+        remark.or_else(|| self.failures.first().map(Failure::text)).unwrap_or_default()
+    }
+
+    /// The reason code for the publisher of a rejected message.
+    #[must_use]
+    pub fn code(&self) -> ReasonCode {
+        self.remark.as_ref().map_or(ReasonCode::PayloadFormatInvalid, |remark| remark.code)
+    }
+
+    /// Describes the outcome for a message on `topic`.
+    #[must_use]
+    pub fn words(&self, topic: &str) -> Sensitive {
+        let (MessageAction::Changed(made), None) = (&self.verdict, &self.remark) else {
+            return self.reason();
+        };
+        match (self.failures.is_empty(), made.topic() == topic) {
+            (true, true) => "a schema transforms it".into(),
+            (true, false) => format!("a schema moves it to {}", made.topic()).into(),
+            (false, true) => self.reason().map(|why| format!("it is flagged by {why}")),
+            (false, false) => {
+                self.reason().map(|why| format!("it is diverted to {} by {why}", made.topic()))
+            }
+        }
+    }
+
+    /// Whether the message is rejected.
+    #[must_use]
+    pub const fn is_refusal(&self) -> bool {
+        matches!(self.verdict, MessageAction::Refuse | MessageAction::Disconnect)
+    }
+}

@@ -1,0 +1,13 @@
+//! Tests of each identity provider against real and misbehaving servers.
+
+#![cfg(all(feature = "postgresql", feature = "mysql", feature = "redis", feature = "ldap"))]
+#![cfg(test)]
+
+mod faulty_servers;
+mod http_service;
+mod jwt;
+mod ldap;
+mod redis;
+mod restrictions;
+mod sql;
+mod support;

@@ -1,0 +1,66 @@
+//! Converts the outcome of an extension chain to a hook result for the engine. Pure.
+
+use broker_core::codec::ReasonCode;
+use broker_core::hooks::HookResult;
+use broker_core::router::Message;
+use broker_core::types::{Millis, QoS};
+use broker_core::validation::HookReason;
+use broker_extension::{Event, Field, Hook, HookOutput};
+
+use super::chain::Conclusion;
+use super::extension::Outcome;
+
+#[inline]
+pub(super) fn ruling(event: &Event, conclusion: Conclusion, now: Millis) -> HookResult {
+    match (conclusion, &event.editor) {
+        (None, None) => HookResult::Pass,
+        (None, Some(editor)) => changed(event, editor, now),
+        (Some((extension, outcome)), _) => {
+            HookResult::Refused(Box::new(refusal(extension.name(), event.hook(), outcome)))
+        }
+    }
+}
+
+fn changed(event: &Event, editor: &str, now: Millis) -> HookResult {
+    let ruling = match event.hook().has_message() {
+        true => message_of(event, now).map(|message| {
+            let text = format!("modified by extension {editor}; the topic is {}", message.topic());
+            HookResult::Message(Box::new((message, text)))
+        }),
+        false => event.text(Field::Topic).map(|filter| {
+            HookResult::Filter(filter.into(), event.qos().unwrap_or(QoS::AtMostOnce))
+        }),
+    };
+    ruling.unwrap_or_else(|| {
+        HookResult::Refused(Box::new(refusal(editor, event.hook(), Outcome::Failed)))
+    })
+}
+
+/// The rejection sent to the client. Failure details are shown only to the extension's owner.
+pub fn refusal(name: &str, hook: Hook, outcome: Outcome) -> HookReason {
+    let failure = match hook {
+        // MQTT 3 has an equivalent return code for this one.
+        Hook::Connect | Hook::Authenticate => ReasonCode::ServerUnavailable,
+        _ => ReasonCode::ImplementationSpecificError,
+    };
+    let is_transient = outcome == Outcome::Unavailable;
+    let (code, text) = match outcome {
+        Outcome::Answered(HookOutput::Refuse(code, reason)) => {
+            (code, reason.at(format_args!("extension {name}")))
+        }
+        Outcome::Answered(HookOutput::Discard) => {
+            (ReasonCode::Success, format!("discarded by extension {name}").into())
+        }
+        _ => (failure, format!("extension {name} has failed").into()),
+    };
+    HookReason { text, code, is_transient }
+}
+
+/// The event's message. Its Message Expiry Interval counts from `now`.
+pub(super) fn message_of(event: &Event, now: Millis) -> Option<Message> {
+    let made = event.with_message(|publish| {
+        let seconds = publish.properties.message_expiry_seconds;
+        Message::new(publish, seconds.map_or(Millis::NEVER, |seconds| now.plus_seconds(seconds)))
+    });
+    made.ok()?.ok()
+}

@@ -1,0 +1,139 @@
+//! The dead letter format. Pure.
+//!
+//! A dead letter is stored unchanged in a separate feed, with the reason in its metadata (stamp). A
+//! copy, the *announcement*, is published on the dead-letter topic.
+
+use broker_admin_api::DeadLetter;
+use broker_core::codec::UserProperties;
+use broker_core::codec::packet::{Publish, PublishProperties};
+use broker_core::feed::{Publication, Queued, Stamp};
+use broker_core::router::Message;
+use broker_core::types::{Millis, QoS};
+use broker_redact::Sensitive;
+use serde::{Deserialize, Serialize};
+
+use super::plan::Key;
+use crate::queues::{loop_guard, seconds};
+
+/// The note in the stamp of an announcement.
+const ANNOUNCEMENT: &str = "dead-letter";
+const REASON_CHARACTERS_MAX: usize = 600;
+/// Maximum payload bytes shown in a list.
+const PREVIEW_BYTES: usize = 1_024;
+
+/// Why a message is a dead letter. Stored as JSON in the message's note.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Cause {
+    /// May quote the payload, so it is as sensitive as the payload.
+    reason: String,
+    #[serde(skip)]
+    redacted: String,
+    /// Counted from 1.
+    action: Option<u32>,
+    /// The note that the message gets when it is replayed.
+    note: Option<String>,
+}
+
+impl Cause {
+    pub(super) fn new(reason: &Sensitive, action: Option<u32>, note: Option<String>) -> Self {
+        // A target may quote the payload, and MQTT's strings allow no control characters.
+        let printable = |c: char| if c.is_control() { ' ' } else { c };
+        let reason =
+            reason.map(|it| it.chars().map(printable).take(REASON_CHARACTERS_MAX).collect());
+        Self { reason: reason.reveal().into(), redacted: reason.to_string(), action, note }
+    }
+
+    fn of(kept: &Queued) -> Self {
+        kept.stamp
+            .note
+            .as_ref()
+            .and_then(|note| serde_json::from_str(note).ok())
+            .unwrap_or_default()
+    }
+
+    /// The reason for the status and the log.
+    pub(super) fn redacted(&self) -> &str {
+        &self.redacted
+    }
+}
+
+/// Writes the dead letters of a rule or a bridge.
+pub(super) struct DeadLetterWriter {
+    pub(super) key: Key,
+    pub(super) topic: String,
+}
+
+impl DeadLetterWriter {
+    /// Builds the stored dead letter and its announcement. A failed announcement is not itself
+    /// announced, because two rules could loop.
+    pub(super) fn write(&self, queued: &Queued, cause: &Cause) -> Vec<Publication> {
+        let Queued { stamp, message, .. } = queued;
+        let kept = Publication {
+            feed: Some(self.key.dead_feed()),
+            stamp: Stamp { note: serde_json::to_string(cause).ok(), ..stamp.clone() },
+            message: message.clone(),
+        };
+        let original = message.publish().filter(|_| !is_announcement(stamp));
+        let announcement = original.and_then(|original| self.announce(stamp, original, cause));
+        std::iter::once(kept).chain(announcement).collect()
+    }
+
+    /// Whether the message announces one of these dead letters.
+    pub(super) fn is_own(&self, stamp: &Stamp) -> bool {
+        is_announcement(stamp) && stamp.feed == Some(self.key.feed())
+    }
+
+    fn announce(&self, stamp: &Stamp, original: Publish<'_>, cause: &Cause) -> Option<Publication> {
+        let (id, timestamp) = (stamp.id.to_string(), stamp.received_at.0.to_string());
+        let action = cause.action.map(|action| action.to_string());
+        let mut pairs = vec![
+            ("reason", cause.reason.as_str()),
+            (self.key.kind.as_str(), &self.key.name),
+            ("topic", original.topic),
+            ("clientid", &stamp.client_id),
+            ("timestamp", &timestamp),
+        ];
+        pairs.extend((stamp.id != 0).then_some(("id", id.as_str())));
+        pairs.extend(action.as_deref().map(|action| ("action", action)));
+        pairs.extend(loop_guard(&original));
+        let properties = PublishProperties {
+            user_properties: UserProperties::from_pairs(&pairs),
+            content_type: original.properties.content_type,
+            ..PublishProperties::default()
+        };
+        let (topic, qos) = (self.topic.as_str(), QoS::AtLeastOnce);
+        let publish = Publish { topic, qos, retain: false, properties, ..original };
+        Some(Publication {
+            feed: None,
+            stamp: Stamp { note: Some(ANNOUNCEMENT.to_owned()), ..self.key.stamp_after(stamp) },
+            message: Message::new(&publish, Millis::NEVER).ok()?,
+        })
+    }
+}
+
+fn is_announcement(stamp: &Stamp) -> bool {
+    stamp.note.as_deref() == Some(ANNOUNCEMENT)
+}
+
+/// Requeues a dead letter for its integration, with the same ID.
+pub(super) fn replay(key: &Key, kept: &Queued) -> Publication {
+    let stamp = Stamp { note: Cause::of(kept).note, hops: 0, ..kept.stamp.clone() };
+    Publication { feed: Some(key.feed()), stamp, message: kept.message.clone() }
+}
+
+/// Converts a dead letter to its admin API form.
+pub(super) fn describe(kept: &Queued) -> DeadLetter {
+    let Cause { reason, action, .. } = Cause::of(kept);
+    let payload = kept.message.publish().map(|publish| publish.payload).unwrap_or_default();
+    DeadLetter {
+        id: kept.stamp.id,
+        topic: kept.message.topic().to_owned(),
+        client_id: kept.stamp.client_id.clone(),
+        published_at: seconds(kept.stamp.received_at),
+        action,
+        reason,
+        payload: String::from_utf8_lossy(&payload[..payload.len().min(PREVIEW_BYTES)]).into_owned(),
+        payload_bytes: payload.len() as u64,
+    }
+}

@@ -1,0 +1,92 @@
+//! Queries an identity provider to authorise the topics of one connected client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_core::engine::TopicDecision;
+use broker_core::types::Millis;
+use broker_logins::{LoginResult, ProviderRequest, Reply};
+use broker_policy::external_user::LoginEnd;
+use broker_policy::{Action, RefusalReason};
+use tokio::time::{sleep, sleep_until, timeout};
+
+use super::provider::Provider;
+use super::remote::Remote;
+
+/// How long a client waits for a decision, as a multiple of the provider's timeout.
+const TIMEOUTS_MAX: u32 = 3;
+/// Consecutive failures that count as a denial if [`PROBE`] queries succeed meanwhile.
+const LONE_FAILURES_MAX: u32 = 3;
+/// The topic used to check a provider's health. Any response counts, and grants nothing.
+const PROBE: &str = "dunlin/probe";
+/// The time between a failure and the next attempt.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The interval for reauthorising a will when responses are not cached.
+const UNCACHED: Duration = Duration::from_secs(60);
+
+/// The per-topic authoriser of one client.
+pub struct TopicChecks {
+    pub(super) source: Arc<Provider>,
+    pub(super) remote: Arc<Remote>,
+    pub(super) client: ProviderRequest,
+}
+
+impl TopicChecks {
+    /// Checks the cache, and then queries the provider until it responds.
+    ///
+    /// # Errors
+    /// The connection must close, because treating an outage as a denial would lose a message.
+    pub async fn decide(&self, action: Action, topic: Box<str>) -> Result<TopicDecision, LoginEnd> {
+        let config = &self.source.config;
+        let reply = timeout(config.timeout * TIMEOUTS_MAX, self.insist(action, &topic)).await;
+        let Reply { finding, asked_at } = reply.map_err(|_| LoginEnd::Unconfirmed)?;
+        let (is_allowed, kept) = match finding {
+            LoginResult::Refused(RefusalReason::CredentialExpired) => {
+                return Err(LoginEnd::Expired);
+            }
+            LoginResult::User(_) => (true, config.cache),
+            _ => (false, config.refusal_cache),
+        };
+        let until = Millis(asked_at).plus(u64::try_from(kept.as_millis()).unwrap_or_default());
+        Ok(TopicDecision { topic, is_allowed, until })
+    }
+
+    /// Retries until the provider responds, and probes its health after each failure. A topic that
+    /// keeps failing on a healthy provider is denied, or it would block its client forever.
+    /// Successful probes also keep the circuit breaker closed.
+    async fn insist(&self, action: Action, topic: &str) -> Reply {
+        let [query, probe] =
+            [topic, PROBE].map(|topic| self.remote.access_query(&self.client, action, topic));
+        let mut failures = 0;
+        loop {
+            let reply = self.remote.ask(&query, 0).await;
+            if reply.finding != LoginResult::Unavailable {
+                return reply;
+            }
+            let probed = self.remote.ask(&probe, self.source.clock.now().0).await;
+            failures = if probed.finding == LoginResult::Unavailable { 0 } else { failures + 1 };
+            if failures == LONE_FAILURES_MAX {
+                return Reply {
+                    finding: LoginResult::Refused(RefusalReason::DeniedBySource),
+                    ..probed
+                };
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Reauthorises a will's topic whenever the decision expires, until the connection must close.
+    pub async fn will_refused(&self, mut answer: TopicDecision) -> LoginEnd {
+        while answer.is_allowed {
+            match self.source.config.cache.is_zero() {
+                true => sleep(UNCACHED).await,
+                false => sleep_until(self.source.clock.instant_of(answer.until).into()).await,
+            }
+            answer = match self.decide(Action::Publish, answer.topic).await {
+                Ok(answer) => answer,
+                Err(end) => return end,
+            };
+        }
+        LoginEnd::Changed
+    }
+}

@@ -1,0 +1,132 @@
+//! Measures the `cluster` thread's event-loop latency: how long it runs without handling a timer or
+//! packet.
+//!
+//! An iteration ends when the thread parks or a probe task runs. On a busy thread the probe waits
+//! for a timer, like a heartbeat. On an idle thread it only yields a few times after each wake-up,
+//! so it never wakes the thread.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use broker_process::latency::LoopLatency;
+use broker_process::sync::lock;
+use rustix::time::{ClockId, clock_gettime};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
+
+/// The probe's timer, and thus the resolution on a busy thread.
+const TICK: Duration = Duration::from_millis(4);
+/// Probe yields after an idle thread wakes, to detect the start of long work.
+const YIELDS: usize = 4;
+/// Work adds to the load; idle time, divided by this, is subtracted.
+const PAUSE_DIVISOR: u32 = 10;
+/// The load at which the thread counts as busy. Load is capped at twice this.
+const LOAD_BUSY: Duration = Duration::from_millis(2);
+/// Reading the CPU clock is a system call, so it happens at most once in this time.
+const CPU_READ_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Builds a runtime for the calling thread that records iteration times in `turns`.
+pub(super) fn measured_runtime(turns: Arc<LoopLatency>) -> std::io::Result<Runtime> {
+    let meter = Arc::new(Mutex::new(Meter::new(turns, Instant::now(), thread_cpu())));
+    let woken = Arc::new(Notify::new());
+    let (parking, waking, probe) = (Arc::clone(&meter), Arc::clone(&meter), Arc::clone(&woken));
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .on_thread_park(move || lock(&parking).end_turn(Instant::now(), thread_cpu))
+        .on_thread_unpark(move || {
+            lock(&waking).end_pause(Instant::now());
+            probe.notify_one();
+        })
+        .build()?;
+    runtime.spawn(async move {
+        let mut yields = 0;
+        loop {
+            if lock(&meter).is_busy() {
+                tokio::time::sleep(TICK).await;
+                yields = 0;
+            } else if yields < YIELDS {
+                tokio::task::yield_now().await;
+                yields += 1;
+            } else {
+                woken.notified().await;
+                yields = 0;
+            }
+            lock(&meter).end_turn(Instant::now(), thread_cpu);
+        }
+    });
+    Ok(runtime)
+}
+
+fn thread_cpu() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
+/// Splits the thread's time into iterations and idle periods. Pure.
+struct Meter {
+    turns: Arc<LoopLatency>,
+    /// The start of the current iteration or idle period.
+    since: Instant,
+    /// The time and value of the last CPU clock reading.
+    cpu_read: (Instant, Duration),
+    load: Duration,
+}
+
+impl Meter {
+    const fn new(turns: Arc<LoopLatency>, now: Instant, cpu: Duration) -> Self {
+        Self { turns, since: now, cpu_read: (now, cpu), load: Duration::ZERO }
+    }
+
+    fn end_turn(&mut self, now: Instant, read_cpu: impl FnOnce() -> Duration) {
+        let wall = now - std::mem::replace(&mut self.since, now);
+        let mut cpu = wall;
+        if now - self.cpu_read.0 >= CPU_READ_INTERVAL {
+            let (_, before) = std::mem::replace(&mut self.cpu_read, (now, read_cpu()));
+            cpu = wall.min(self.cpu_read.1.saturating_sub(before));
+        }
+        self.load = (self.load + wall).min(2 * LOAD_BUSY);
+        self.turns.wall.note(wall);
+        self.turns.cpu.note(cpu);
+    }
+
+    fn end_pause(&mut self, now: Instant) {
+        let pause = now - std::mem::replace(&mut self.since, now);
+        self.load = self.load.saturating_sub(pause / PAUSE_DIVISOR);
+    }
+
+    fn is_busy(&self) -> bool {
+        self.load >= LOAD_BUSY
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_turn_leaves_out_pauses_and_its_cpu_time_leaves_out_waits() {
+        let (turns, start, millis) =
+            (Arc::<LoopLatency>::default(), Instant::now(), Duration::from_millis);
+        let mut meter = Meter::new(Arc::clone(&turns), start, millis(7));
+        meter.end_pause(start + millis(1_000));
+        meter.end_turn(start + millis(1_300), || millis(27));
+        assert_eq!((turns.wall.read().sum_micros, turns.cpu.read().sum_micros), (300_000, 20_000));
+        assert!(meter.is_busy());
+        meter.end_pause(start + millis(1_400));
+        meter.end_turn(start + millis(1_401), || millis(28));
+        assert!(!meter.is_busy(), "a heartbeat now and then needs no timer");
+    }
+
+    #[test]
+    fn work_in_slices_has_many_turns_although_the_thread_never_parks() {
+        let turns = Arc::<LoopLatency>::default();
+        measured_runtime(Arc::clone(&turns)).unwrap().block_on(async {
+            let deadline = Instant::now() + test_kit::DEADLINE;
+            while turns.wall.read().count < 3 * YIELDS as u64 {
+                assert!(Instant::now() < deadline, "the probe has stopped");
+                let slice = Instant::now();
+                while slice.elapsed() < LOAD_BUSY {}
+                tokio::task::yield_now().await;
+            }
+        });
+    }
+}

@@ -1,0 +1,105 @@
+//! Tests of handshake scheduling, with a mock clock.
+
+use std::future::pending;
+
+use tokio::task::{LocalSet, spawn_local, yield_now};
+use tokio::time::{Instant, sleep};
+
+use super::*;
+use broker_cluster::threads::AdmissionLimits;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Rig {
+    handshakes: Handshakes,
+    admission: Arc<Admission>,
+    /// The client of each step so far.
+    steps: RefCell<Vec<u8>>,
+}
+
+fn with_rig(test: impl AsyncFnOnce(Rc<Rig>)) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+    let admission = Admission::new(AdmissionLimits::NONE);
+    let rig = Rig { handshakes: Handshakes::default(), admission, steps: RefCell::default() };
+    LocalSet::new().block_on(&runtime, test(Rc::new(rig)));
+}
+
+/// A client with an address of its own that answers at once; `None`: it ran out of time.
+async fn client(rig: Rc<Rig>, number: u8, mut steps: u32) -> Option<io::Result<()>> {
+    let time = ConnectTimer::new(Instant::now().into_std());
+    let who = PendingClient { address: Some([10, 0, 0, number].into()), time: &time };
+    let handshake = poll_fn(|context| {
+        rig.steps.borrow_mut().push(number);
+        steps -= 1;
+        context.waker().wake_by_ref();
+        if steps == 0 { Poll::Ready(Ok(())) } else { Poll::Pending }
+    });
+    let all = async {
+        rig.handshakes.begin(&who, &rig.admission, pending()).await?;
+        rig.handshakes.drive(&who, handshake, || {}).await
+    };
+    time.within(TIMEOUT, all).await
+}
+
+/// Lets the clients run, and gives the steps that they took.
+async fn steps_taken(rig: &Rig) -> Vec<u8> {
+    for _ in 0..20 {
+        yield_now().await;
+    }
+    rig.steps.take()
+}
+
+#[test]
+fn a_turn_has_a_few_steps_and_begun_handshakes_finish_before_new_ones_begin() {
+    with_rig(async |rig| {
+        for number in 0..6 {
+            spawn_local(client(rig.clone(), number, 2));
+        }
+        assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
+        rig.handshakes.begin_turn();
+        assert_eq!(steps_taken(&rig).await, [0, 1, 2, 3]);
+        // Who comes later goes behind those who wait.
+        spawn_local(client(rig.clone(), 6, 1));
+        spawn_local(client(rig.clone(), 7, 1));
+        assert!(steps_taken(&rig).await.is_empty());
+        rig.handshakes.begin_turn();
+        assert_eq!(steps_taken(&rig).await, [4, 5, 6, 7]);
+    });
+}
+
+#[test]
+fn clients_that_send_byte_by_byte_keep_no_new_one_out() {
+    with_rig(async |rig| {
+        for number in 0..5 {
+            spawn_local(client(rig.clone(), number, if number < 4 { u32::MAX } else { 1 }));
+        }
+        let mut steps = steps_taken(&rig).await;
+        for _ in 0..=STEPS_PREFERRED {
+            rig.handshakes.begin_turn();
+            steps.extend(steps_taken(&rig).await);
+        }
+        assert!(steps.contains(&4), "{steps:?}");
+    });
+}
+
+#[test]
+fn the_wait_for_a_busy_broker_is_not_the_clients_time_and_its_own_delay_is() {
+    with_rig(async |rig| {
+        let giver = rig.clone();
+        spawn_local(async move { giver.handshakes.give_turns(|_| {}).await });
+        let hold = rig.admission.hold();
+        let waiting = spawn_local(client(rig.clone(), 1, 2));
+        sleep(TIMEOUT * 2).await;
+        assert!(rig.steps.borrow().is_empty() && !waiting.is_finished());
+        drop(hold);
+        assert!(matches!(waiting.await.unwrap(), Some(Ok(()))));
+
+        let (start, time) = (Instant::now(), ConnectTimer::new(Instant::now().into_std()));
+        let who = PendingClient { address: None, time: &time };
+        let silent = rig.handshakes.drive(&who, pending::<io::Result<()>>(), || {});
+        assert!(time.within(TIMEOUT, silent).await.is_none());
+        assert_eq!(start.elapsed().as_secs(), TIMEOUT.as_secs());
+        assert!(rig.handshakes.queue.borrow().is_empty());
+    });
+}

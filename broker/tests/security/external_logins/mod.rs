@@ -1,0 +1,97 @@
+//! Identity provider tests with real broker processes.
+
+mod certificates;
+mod chain;
+mod databases;
+mod restrictions;
+
+use broker_admin_api::path;
+use broker_config::RawProvider;
+use broker_policy::{Acl, AclType, Group, Policy, Record, Role, RoleAssignment};
+use serde_json::{Value, json};
+
+use crate::support::broker::Broker;
+use crate::support::client::{CONNACK, Client, DISCONNECT, connect};
+use crate::support::node::policy;
+
+/// A source named `outside`, still without a kind.
+fn source(cache_seconds: u32) -> RawProvider {
+    RawProvider {
+        name: "outside".into(),
+        cache_seconds: Some(cache_seconds),
+        timeout_milliseconds: Some(60_000),
+        ..RawProvider::default()
+    }
+}
+
+/// These own users, and the group `pumps`, whose members have `pumps/%u/#`.
+fn rights(own_users: &[&str]) -> Policy {
+    let acl = |acl_type| Acl { acl_type, topic: "pumps/%u/#".into(), priority: 0, allow: true };
+    let role = Role { acls: AclType::ALL.map(acl).to_vec(), ..Role::new("pumps") };
+    let group = Group {
+        name: "pumps".into(),
+        roles: vec![RoleAssignment::new("pumps")],
+        ..Group::default()
+    };
+    let own = policy(own_users);
+    let own = own.records().records().map(|record| (**record).clone());
+    Policy::from_records(own.chain([Record::Role(role), Record::Group(group)])).unwrap()
+}
+
+fn cluster(size: usize, sources: &[RawProvider]) -> Vec<Broker> {
+    let brokers = Broker::cluster_with(size, |raw| {
+        raw.authentication = sources.to_vec();
+        raw.mqtt.connect_timeout_seconds = 60;
+    });
+    brokers[0].change_policy(&policy(&["pump"]), &rights(&["pump"]));
+    for broker in &brokers {
+        broker.until_enforced(&rights(&["pump"]).revision().to_string());
+        until_outside_users(broker);
+    }
+    brokers
+}
+
+fn until_outside_users(broker: &Broker) {
+    broker.until_feature_level(4);
+}
+
+fn broker<const N: usize>(sources: [RawProvider; N]) -> Broker {
+    cluster(1, &sources).remove(0)
+}
+
+/// Sends CONNECT without waiting for the answer.
+fn begin(broker: &Broker, client_id: &str, name: &str, password: &str) -> Client {
+    let mut client = Client::plain(broker.process.listener("plain"));
+    client.send(&connect(client_id, Some(name), password.as_bytes(), true));
+    client
+}
+
+fn code(broker: &Broker, name: &str, password: &str) -> u8 {
+    begin(broker, "", name, password).expect(CONNACK).body[1]
+}
+
+fn log_in(broker: &Broker, name: &str, password: &str) -> Client {
+    let mut client = begin(broker, name, name, password);
+    assert_eq!(client.expect(CONNACK).body[1], 0, "{:?}", broker.process.complaints());
+    client
+}
+
+fn end_of(mut client: Client) -> u8 {
+    client.expect(DISCONNECT).body[0]
+}
+
+fn may_publish(client: &mut Client, topic: &str) -> bool {
+    client.publish_acknowledged(topic, b"x") < 0x80
+}
+
+fn metric(broker: &Broker, name: &str) -> u64 {
+    broker.metric(&format!("identity_{name}{{source=\"outside\"}}"))
+}
+
+fn explain(broker: &Broker, name: &str, assume: Option<Value>) -> Value {
+    let topic = format!("pumps/{name}");
+    let question = json!({"username": name, "client_id": "c", "action": "publish", "topic": topic, "assume": assume});
+    let (status, answer) = broker.call("POST", path::POLICY_EXPLAIN, &question.to_string());
+    assert_eq!(status, 200, "{answer}");
+    serde_json::from_str(&answer).unwrap()
+}

@@ -1,0 +1,68 @@
+//! Logs failed client handshakes with their cause and remedy. IO: logging.
+
+mod reason;
+
+use std::cell::RefCell;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use broker_certificates::name::{client_name, name_of};
+use rustls::pki_types::CertificateDer;
+
+use self::reason::reason;
+use broker_process::telemetry::LogRateLimit;
+
+/// The process-wide log rate limit.
+static LIMIT: LogRateLimit = LogRateLimit::new("more client handshakes failed");
+
+thread_local! {
+    /// The certificate that this thread last rejected. A rustls error that carried it would send
+    /// the wrong alert. The handshake fails and is reported within one poll of the same task.
+    static REFUSED: RefCell<Option<CertificateDer<'static>>> = const { RefCell::new(None) };
+}
+
+/// Stores a rejected certificate for [`tell`].
+pub(super) fn remember(certificate: &CertificateDer<'_>) {
+    REFUSED.set(Some(certificate.clone().into_owned()));
+}
+
+/// The client disconnected without sending data, as health checks and port scans do.
+#[derive(Debug, thiserror::Error)]
+#[error("no data received")]
+pub struct NoDataReceived;
+
+/// A failed client handshake.
+#[derive(Debug)]
+pub struct FailedHandshake {
+    /// The cause and remedy.
+    pub reason: String,
+    /// The unverified common name of the client certificate, if that was rejected.
+    pub name: Option<Arc<str>>,
+}
+
+/// Logs why a client handshake failed, subject to a rate limit. Returns `None` if the client sent
+/// no data.
+pub fn tell(
+    listener: &str,
+    address: Option<SocketAddr>,
+    error: &io::Error,
+) -> Option<FailedHandshake> {
+    let refused = REFUSED.take();
+    let said_nothing = error.get_ref().is_some_and(|inner| inner.is::<NoDataReceived>());
+    if said_nothing {
+        tracing::debug!(?address, listener, "a client disconnected without sending data");
+        return None;
+    }
+    let certificate = refused.as_ref().filter(|_| reason::is_about_certificate(error));
+    let reason = reason(error, certificate);
+    if LIMIT.allows_one() {
+        tracing::warn!(
+            listener,
+            address = address.map(tracing::field::display),
+            certificate = certificate.map(name_of),
+            "a client's handshake failed: {reason}"
+        );
+    }
+    Some(FailedHandshake { reason, name: certificate.and_then(client_name) })
+}

@@ -1,0 +1,151 @@
+//! Translates handshake errors into messages with a cause and remedy. Pure.
+
+use std::io;
+
+use broker_certificates::name::printable_der;
+use broker_certificates::{
+    CertificateFields, ChainError, USABLE, alert_in_words, date, in_words, tls_error,
+};
+use rustls::pki_types::CertificateDer;
+use rustls::{AlertDescription, CertificateError, Error};
+use tokio_tungstenite::tungstenite;
+
+/// Whether the client certificate or its proof of key possession was rejected.
+pub(super) fn is_about_certificate(error: &io::Error) -> bool {
+    matches!(tls_error(error), Some(Error::InvalidCertificate(_)))
+}
+
+/// Explains a handshake failure. `certificate` is the rejected certificate, if any.
+pub(super) fn reason(error: &io::Error, certificate: Option<&CertificateDer<'static>>) -> String {
+    let for_listeners = tls_error(error).and_then(|error| of_tls(error, certificate));
+    if let Some(words) = for_listeners.or_else(|| in_words(error)) {
+        return words;
+    }
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<tungstenite::Error>());
+    if let Some(error) = inner {
+        return of_websocket(error);
+    }
+    match error.kind() {
+        io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::ConnectionReset
+        | io::ErrorKind::ConnectionAborted
+        | io::ErrorKind::BrokenPipe => {
+            "the client closed the connection during the handshake, possibly because it does not \
+             trust the broker's certificate"
+                .to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+fn of_websocket(error: &tungstenite::Error) -> String {
+    let body = match error {
+        tungstenite::Error::Http(response) => response.body().as_ref(),
+        _ => None,
+    };
+    match body {
+        Some(body) => String::from_utf8_lossy(body).trim_end().to_owned(),
+        None => format!("invalid WebSocket handshake: {error}"),
+    }
+}
+
+/// Returns `None` if there is no listener-specific explanation.
+fn of_tls(error: &Error, certificate: Option<&CertificateDer<'static>>) -> Option<String> {
+    Some(match error {
+        Error::InvalidCertificate(error) => {
+            of_certificate(error, &CertificateFields::of(certificate?)?)
+        }
+        Error::NoCertificatesPresented => format!(
+            "the client presented no usable certificate, and this listener requires one: configure \
+             a client certificate and key ({USABLE})"
+        ),
+        Error::AlertReceived(alert) => of_alert(*alert),
+        Error::InvalidMessage(_) => {
+            "the client did not use TLS: enable TLS in the client, or use a plaintext listener"
+                .to_owned()
+        }
+        _ => return None,
+    })
+}
+
+fn of_certificate(error: &CertificateError, facts: &CertificateFields) -> String {
+    use CertificateError as E;
+    let issuer = format!("\"{}\"", printable_der(&facts.issuer));
+    if let Some(key) = facts.unverifiable_key() {
+        return format!(
+            "the key of the client's certificate is {key}, which is not supported: {USABLE}"
+        );
+    }
+    match error {
+        E::Expired => {
+            format!(
+                "the client's certificate (valid until {}) or one of its issuers has expired: renew it",
+                date(facts.not_after)
+            )
+        }
+        E::NotValidYet => format!(
+            "the client's certificate is not valid until {}: check the clocks of the broker and \
+             the issuer",
+            date(facts.not_before)
+        ),
+        E::Revoked => {
+            "the client's certificate is revoked: issue a new certificate, or update the CRL if \
+             the revocation is a mistake"
+                .to_owned()
+        }
+        E::UnknownRevocationStatus => format!(
+            "there is no CRL of {issuer}, which issued the client's certificate: add it to crlfile \
+             (client_crl)"
+        ),
+        E::ExpiredRevocationList => {
+            format!("the CRL of {issuer} has expired: update crlfile (client_crl)")
+        }
+        E::InvalidPurpose => {
+            "the client's certificate is not valid for clients: issue one whose key usage has \
+             digitalSignature and whose extended key usage has clientAuth, or omit both extensions"
+                .to_owned()
+        }
+        E::UnknownIssuer if facts.is_self_issued() => {
+            "the client's certificate is self-signed and not trusted: issue it from a CA that the \
+             listener trusts, or add it to cafile (client_ca)"
+                .to_owned()
+        }
+        E::UnknownIssuer => format!(
+            "this listener does not trust {issuer}, which issued the client's certificate: add \
+             that CA to cafile (client_ca), or have the client send its intermediate certificates"
+        ),
+        E::BadSignature => format!(
+            "the client's certificate is not signed by the {issuer} that this listener trusts but \
+             by another CA of that name, or the client's key does not match: reissue it"
+        ),
+        other => format!("the client's certificate {}", ChainError::from(other)),
+    }
+}
+
+/// Explains an alert sent by the client.
+fn of_alert(alert: AlertDescription) -> String {
+    use AlertDescription as A;
+    match alert {
+        A::UnknownCA => {
+            "the client does not trust the issuer of the broker's certificate: add that CA to the \
+             client's trust store, or complete the chain in certfile (server_certificate)"
+                .to_owned()
+        }
+        A::CertificateExpired => {
+            "the client reports that the broker's certificate has expired: renew it, or correct \
+             the client's clock"
+                .to_owned()
+        }
+        A::BadCertificate | A::CertificateUnknown | A::UnsupportedCertificate => {
+            "the client rejected the broker's certificate: check that it covers the hostname that \
+             the client uses, and that the client trusts its issuer"
+                .to_owned()
+        }
+        A::RecordOverflow => {
+            "a TLS record is too large for the client: set the listener's tls_record_bytes_max, or \
+             shorten the broker's certificate chain"
+                .to_owned()
+        }
+        other => format!("the client aborted with the alert {}", alert_in_words(other)),
+    }
+}

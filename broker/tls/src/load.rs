@@ -1,0 +1,260 @@
+//! Loads a consistent set of TLS files into rustls configurations. IO: files only.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use broker_admin_api::ServedCertificate;
+use broker_certificates::CertificateFields;
+use broker_certificates::name::name_of;
+use broker_certificates::pem::{authorities, certificates, damage, private_key};
+use broker_config::{ClientCertificates, PeerTlsPaths, TlsPaths};
+use broker_policy::Digest;
+use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
+
+use super::ca_bundle::CaBundle;
+use super::chain_validity::ChainValidity;
+use super::client_auth::ClientTrust;
+use super::config::{ServerParts, server_config};
+use super::context::TlsContext;
+use super::crl;
+use super::error::TlsError;
+use super::expiry::Expiry;
+use super::external_ca::ExternalCa;
+use super::files::read;
+use super::peer::{PeerTls, PeerTlsError};
+use super::server_certs::ServerCerts;
+use super::tickets::Audience;
+
+/// MQTT listener configurations, one per client certificate mode.
+#[derive(Debug, Default)]
+pub struct ListenerTls {
+    /// Absent where no listener has TLS.
+    none: Option<Arc<ServerConfig>>,
+    /// Absent without trust anchors for clients.
+    asking: Option<ClientAuthConfigs>,
+}
+
+struct ClientAuthConfigs {
+    /// The listener's client CAs.
+    trusted: ClientTrust,
+    optional: Arc<ServerConfig>,
+    required: Arc<ServerConfig>,
+}
+
+impl std::fmt::Debug for ClientAuthConfigs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Asking").finish_non_exhaustive()
+    }
+}
+
+impl ListenerTls {
+    /// Whether the listener's CAs accept a client's chain.
+    pub(super) fn trusts(&self, chain: &[CertificateDer<'_>], now: i64) -> bool {
+        self.asking.as_ref().is_some_and(|asking| asking.trusted.accepts(chain, now))
+    }
+
+    /// Returns a listener's configuration. `None` if there is no server certificate, or no trust
+    /// anchor for requested client certificates. Configuration validation prevents both.
+    #[must_use]
+    pub fn for_listener(&self, asks: ClientCertificates) -> Option<&Arc<ServerConfig>> {
+        match asks {
+            ClientCertificates::None => self.none.as_ref(),
+            ClientCertificates::Optional => self.asking.as_ref().map(|asking| &asking.optional),
+            ClientCertificates::Required => self.asking.as_ref().map(|asking| &asking.required),
+        }
+    }
+}
+
+/// The result of loading the server's trust files.
+pub(super) struct ServerSide {
+    pub(super) listeners: ListenerTls,
+    /// `None`: there is no admin API.
+    pub(super) admin: Option<Arc<ServerConfig>>,
+    pub(super) trust: TrustDigests,
+}
+
+/// The result of loading the peer files.
+pub(super) struct PeerSide {
+    pub(super) tls: PeerTls,
+    pub(super) served: ServedCertificate,
+    pub(super) trust_digest: String,
+    pub(super) standing: ChainValidity,
+    chain: Vec<CertificateDer<'static>>,
+    authorities: Vec<CertificateDer<'static>>,
+}
+
+impl PeerSide {
+    /// Registers the peer certificates for expiry monitoring.
+    pub(super) fn note_in(&self, paths: &PeerTlsPaths, expiry: &Expiry) {
+        expiry.note(&paths.certificate, &self.chain);
+        expiry.note(&paths.ca, &self.authorities);
+    }
+}
+
+pub(super) fn served(
+    path: &Path,
+    leaf: &CertificateDer<'_>,
+) -> Result<ServedCertificate, TlsError> {
+    let facts = broker_certificates::CertificateFields::of(leaf).ok_or_else(|| TlsError::Pem {
+        path: path.to_owned(),
+        what: "certificate",
+        reason: "it can't be parsed".to_owned(),
+    })?;
+    Ok(ServedCertificate { fingerprint: Digest::of(leaf).to_string(), not_after: facts.not_after })
+}
+
+/// Digests of the server's trust files.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct TrustDigests {
+    pub(super) client: Option<String>,
+    pub(super) admin: Option<String>,
+}
+
+/// The broker's deployment mode.
+#[derive(Clone, Copy)]
+pub(super) enum BrokerMode<'a> {
+    /// A stand-alone broker, which accepts the same certificates as Mosquitto where safe.
+    Alone,
+    /// A cluster member, with the admin client CA if the admin API serves the same certificate.
+    Member { admin_ca: Option<&'a PathBuf> },
+}
+
+/// Reads the client CAs and builds listener configurations that serve the chains in `shown`.
+pub(super) fn read_server(
+    files: &TlsPaths,
+    serves: BrokerMode<'_>,
+    outside: &[Arc<ExternalCa>],
+    shown: &ServerCerts,
+) -> Result<ServerSide, TlsError> {
+    let clients = read_clients(files)?;
+    let mut intake = clients.as_ref().map(CaBundle::intake).unwrap_or_default();
+    let lists = crl::read_lists(files.client_crl.as_deref(), &mut intake)?;
+    let admin = match serves {
+        BrokerMode::Member { admin_ca: Some(path) } => Some((path, read(path)?)),
+        _ => None,
+    };
+    let trust = TrustDigests {
+        client: clients.as_ref().map(|clients| Digest::of(&clients.text).to_string()),
+        admin: admin.as_ref().map(|(_, pem)| Digest::of(pem).to_string()),
+    };
+    let build = |verifier, audience, alpn: &[&[u8]]| {
+        let is_for_mqtt = alpn.is_empty();
+        let versions = match files.tls13_only && is_for_mqtt {
+            true => &[&rustls::version::TLS13][..],
+            false => rustls::DEFAULT_VERSIONS,
+        };
+        let parts = ServerParts { shown, verifier, audience, alpn, versions };
+        server_config(parts).map_err(|reason| pair_error(files, reason))
+    };
+    let asking = match &clients {
+        None if outside.is_empty() => None,
+        clients => {
+            let own = clients.as_ref().map(|clients| trusted(files, serves, &clients.certificates));
+            let trusted = own.transpose()?.unwrap_or_default();
+            let trusted = trusted.whatever_their_dates(files.client_dates_ignored);
+            let trusted = trusted.checked_by(&shown.checker);
+            let asking =
+                |asks, audience| build(Some(trusted.verifier(asks, outside)), audience, &[]);
+            Some(ClientAuthConfigs {
+                optional: asking(ClientCertificates::Optional, Audience::AsksOptionally)?,
+                required: asking(ClientCertificates::Required, Audience::Requires)?,
+                trusted,
+            })
+        }
+    };
+    let callers = admin.map(|(path, pem)| {
+        let found = authorities(path, &pem)?;
+        intake.note_text(path, &pem);
+        intake.note_trusted(path, &found);
+        Ok::<_, TlsError>((path, found))
+    });
+    let callers = callers.transpose()?;
+    let admin = match &callers {
+        None => None,
+        Some((path, certificates)) => {
+            let trusted = ClientTrust::strict(certificates)
+                .map_err(|reason| TlsError::Anchor { path: path.to_path_buf(), reason })?;
+            let verifier = trusted.verifier(ClientCertificates::Optional, &[]);
+            Some(build(Some(verifier), Audience::Admin, &[b"http/1.1"])?)
+        }
+    };
+    let listeners = ListenerTls { none: Some(build(None, Audience::AsksNobody, &[])?), asking };
+    // Do this last, so that a failed load changes nothing.
+    shown.checker.admit(intake)?;
+    if let Some(clients) = &clients {
+        shown.checker.trust(&clients.certificates, &lists);
+        clients.note_in(&shown.surroundings.expiry);
+    }
+    if let Some((path, certificates)) = &callers {
+        shown.surroundings.expiry.note(path, certificates);
+    }
+    Ok(ServerSide { listeners, admin, trust })
+}
+
+fn pair_error(files: &TlsPaths, reason: String) -> TlsError {
+    TlsError::Pair {
+        certificate: files.server_certificate.clone(),
+        key: files.server_key.clone(),
+        reason,
+    }
+}
+
+/// Reads the client CAs.
+fn read_clients(files: &TlsPaths) -> Result<Option<CaBundle>, TlsError> {
+    let mut clients = None;
+    for path in files.client_ca.iter().chain(&files.client_ca_folder) {
+        clients.get_or_insert_with(CaBundle::default).add(path)?;
+    }
+    Ok(clients)
+}
+
+fn trusted(
+    files: &TlsPaths,
+    serves: BrokerMode<'_>,
+    authorities: &[CertificateDer<'static>],
+) -> Result<ClientTrust, TlsError> {
+    for authority in authorities {
+        if let Some(key) =
+            CertificateFields::of(authority).and_then(|facts| facts.unverifiable_key())
+        {
+            let name = name_of(authority);
+            tracing::warn!(name, "a CA's key is {key}: certificates that it issued are refused");
+        }
+    }
+    let trusted = match serves {
+        BrokerMode::Alone => ClientTrust::listed(authorities),
+        BrokerMode::Member { .. } => ClientTrust::strict(authorities),
+    };
+    let path = files.client_ca.clone().or_else(|| files.client_ca_folder.clone());
+    trusted.map_err(|reason| TlsError::Anchor { path: path.unwrap_or_default(), reason })
+}
+
+pub(super) fn read_peer(
+    paths: &PeerTlsPaths,
+    surroundings: &TlsContext,
+) -> Result<PeerSide, TlsError> {
+    let chain_pem = read(&paths.certificate)?;
+    let key_pem = read(&paths.key)?;
+    let trust_pem = read(&paths.ca)?;
+    let chain = certificates(&paths.certificate, &chain_pem)?;
+    let key = private_key(&paths.key, &key_pem)?;
+    let served = served(&paths.certificate, &chain[0])?;
+    let authorities = authorities(&paths.ca, &trust_pem)?;
+    let standing = ChainValidity::of_peer(&chain, &authorities, &paths.ca);
+    let of_ca = damage(&trust_pem)
+        .map(|damage| format!("depends on {}, which {damage}", paths.ca.display()));
+    let standing = standing.or_flawed(damage(&chain_pem).or(of_ca));
+    let mut tls = PeerTls::new(chain.clone(), key, &authorities).map_err(|error| match error {
+        PeerTlsError::Pair(fault) => TlsError::Pair {
+            certificate: paths.certificate.clone(),
+            key: paths.key.clone(),
+            reason: fault.to_string(),
+        },
+        PeerTlsError::Anchors(reason) => TlsError::Anchor { path: paths.ca.clone(), reason },
+    })?;
+    Arc::make_mut(&mut tls.client).time_provider = surroundings.clock.clone();
+    Arc::make_mut(&mut tls.server).time_provider = surroundings.clock.clone();
+    let trust_digest = Digest::of(&trust_pem).to_string();
+    Ok(PeerSide { tls, served, trust_digest, standing, chain, authorities })
+}

@@ -1,0 +1,31 @@
+//! A cursor for the integers and length-prefixed vectors of the TLS wire format. Pure.
+
+/// The unread bytes.
+pub(super) struct WireReader<'a>(pub(super) &'a [u8]);
+
+impl<'a> WireReader<'a> {
+    pub(super) fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
+        let (taken, rest) = self.0.split_at_checked(bytes)?;
+        self.0 = rest;
+        Some(taken)
+    }
+
+    pub(super) fn number(&mut self, bytes: usize) -> Option<usize> {
+        Some(self.take(bytes)?.iter().fold(0, |number, byte| (number << 8) | usize::from(*byte)))
+    }
+
+    /// Reads a length-prefixed vector.
+    pub(super) fn counted(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
+        let length = self.number(length_bytes)?;
+        self.take(length)
+    }
+
+    /// Reads a vector preceded by a presence flag; empty if absent.
+    pub(super) fn optional(&mut self, length_bytes: usize) -> Option<&'a [u8]> {
+        match self.number(1)? {
+            0 => Some(&[]),
+            1 => self.counted(length_bytes),
+            _ => None,
+        }
+    }
+}

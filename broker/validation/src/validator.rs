@@ -1,0 +1,202 @@
+//! The per-thread schema validator.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use broker_admin_api::SchemaOutcome;
+use broker_core::types::Millis;
+use broker_core::validation::{
+    Checks, Decision, Failure, Gate, GateInput, GateResult, Memory, MessageAction, Purpose,
+};
+use broker_schema::{
+    CheckInput, CheckResults, FAILURE_PROPERTY, OwnedMessage, Passed, PublishHistory, SchemaReport,
+    Schemas, is_mark,
+};
+use broker_sql::Context;
+use foldhash::fast::FixedState;
+
+use crate::convert::{for_engine, for_sql};
+use crate::stats::{Counter, ValidationStats};
+
+/// Bytes by which a flagged message's User Property may exceed the maximum packet size.
+const FLAG_BYTES_MAX: usize = 1_024;
+
+/// The broker properties that validation needs.
+#[derive(Clone, Debug)]
+pub struct ValidatorContext {
+    /// The broker's name, which a transformation can read.
+    pub node: String,
+    /// The broker's random node ID.
+    pub node_id: u64,
+    /// Random seed for SQL and duplicate-message hashes, shared by all validators.
+    pub seed: u128,
+    /// The broker's maximum packet size, which also limits transformed messages.
+    pub packet_bytes_max: usize,
+}
+
+/// Validates one thread's messages against a fixed set of schemas. Cheap to create.
+#[derive(Debug)]
+pub struct SchemaValidator {
+    schemas: Schemas,
+    tallies: ValidationStats,
+    site: ValidatorContext,
+    /// The validator ID in the high bits and a counter below: unique per SQL run on a broker.
+    draws: u128,
+    /// Keyed by schema index and version.
+    counters: HashMap<(usize, Option<u32>), Arc<Counter>, FixedState>,
+}
+
+impl Gate for SchemaValidator {
+    fn checks(&self, topic: &str) -> Option<Checks> {
+        Some(Box::new(self.schemas.for_topic(topic)?))
+    }
+
+    fn judge(
+        &mut self,
+        checks: &Checks,
+        arrival: &GateInput<'_>,
+        memory: Option<&mut Memory>,
+    ) -> GateResult {
+        let Some(checks) = checks.downcast_ref::<broker_schema::Checks>() else {
+            let decision = Decision { verdict: MessageAction::Refuse, ..Decision::default() };
+            return GateResult { steps: 0, decision: Some(decision.into()) };
+        };
+        let habits = memory.filter(|_| checks.needs_habits()).and_then(|memory| {
+            let key = self.site.seed as u64;
+            memory.get_or_insert_with(|| Box::new(PublishHistory::new(key))).downcast_mut()
+        });
+        let publish = arrival.publish;
+        let user = &publish.properties.user_properties;
+        let glance = CheckInput {
+            topic: publish.topic,
+            payload: publish.payload,
+            retain: publish.retain,
+            has_marks: !user.is_empty() && user.iter().any(|(name, _)| is_mark(name)),
+        };
+        let examination = checks.examine(glance, habits);
+        if !examination.is_clean() {
+            return self.conclude(examination, arrival);
+        }
+        self.count_passed(examination.passed(), arrival);
+        GateResult { steps: examination.steps() as u64, decision: None }
+    }
+
+    fn part(&mut self, now: Millis, client_id: &str, memory: Memory) -> Vec<Failure> {
+        let habits = memory.and_then(|memory| memory.downcast::<PublishHistory>().ok());
+        let failures = habits.map(|habits| habits.at_end(&self.schemas)).unwrap_or_default();
+        let failures: Vec<_> = failures.into_iter().map(failure_of).collect();
+        failures.iter().for_each(|failure| self.tallies.fail(now, failure, "", client_id));
+        failures
+    }
+}
+
+impl SchemaValidator {
+    /// Creates a validator that records its statistics in `tallies`.
+    #[must_use]
+    pub fn new(schemas: Schemas, tallies: ValidationStats, site: ValidatorContext) -> Self {
+        let draws = u128::from(tallies.next_gate()) << 64;
+        Self { schemas, tallies, site, draws, counters: HashMap::default() }
+    }
+
+    #[inline]
+    fn count_passed(&mut self, passed: &[Passed], arrival: &GateInput<'_>) {
+        if arrival.purpose != Purpose::Publish {
+            return;
+        }
+        for &Passed { schema, version } in passed {
+            let new = || self.tallies.new_counter(self.schemas.all()[schema].name(), version);
+            self.counters.entry((schema, version)).or_insert_with(new).add(arrival.now);
+        }
+    }
+
+    /// Decides and counts the outcome of a message that does not pass unchanged.
+    #[inline(never)]
+    fn conclude(&mut self, examination: CheckResults<'_>, arrival: &GateInput<'_>) -> GateResult {
+        let user: Vec<_> = arrival.publish.properties.user_properties.iter().collect();
+        self.draws += 1;
+        let context = Context {
+            now_ns: arrival.now.0.cast_signed().saturating_mul(1_000_000),
+            seed: self.site.seed ^ self.draws,
+            ..Context::default()
+        };
+        let SchemaReport { verdict, mut passed, mut failures, also, steps, .. } =
+            examination.conclude(&for_sql(arrival, &user, &self.site), &context);
+        let reason = reason_of(&verdict);
+        failures.sort_by_cached_key(|failure| Some(&*failure.reveal()) != reason);
+        let mut decision = Decision {
+            verdict: MessageAction::Pass,
+            failures: failures.into_iter().map(failure_of).collect(),
+            also: also.iter().filter_map(|made| for_engine(made, arrival)).collect(),
+            remark: None,
+        };
+        match verdict {
+            broker_schema::Disposition::Pass => {}
+            broker_schema::Disposition::Refuse(_) => decision.verdict = MessageAction::Refuse,
+            broker_schema::Disposition::Disconnect(_) => {
+                decision.verdict = MessageAction::Disconnect
+            }
+            broker_schema::Disposition::Changed(made) => {
+                self.change(&made, arrival, &mut decision, &mut passed);
+            }
+        }
+        self.count_passed(&passed, arrival);
+        let is_counted = match arrival.purpose {
+            Purpose::Publish => true,
+            Purpose::Delay => decision.is_refusal(),
+            Purpose::Trial => false,
+        };
+        for failure in decision.failures.iter().filter(|_| is_counted) {
+            self.tallies.fail(arrival.now, failure, arrival.publish.topic, arrival.client_id);
+        }
+        let is_plain = decision.verdict == MessageAction::Pass && decision.also.is_empty();
+        GateResult { steps: steps as u64, decision: (!is_plain).then(|| decision.into()) }
+    }
+
+    /// Stores the modified message in the decision, or rejects it if it became too large.
+    fn change(
+        &self,
+        made: &OwnedMessage,
+        arrival: &GateInput<'_>,
+        decision: &mut Decision,
+        passed: &mut Vec<Passed>,
+    ) {
+        let (all, max) = (self.schemas.all(), self.site.packet_bytes_max);
+        let transformer = passed.iter().rposition(|it| all[it.schema].spec().transform.is_some());
+        let bytes_max = match (transformer, decision.failures.first().map(|it| it.outcome)) {
+            (Some(_), None) => max,
+            (Some(_), Some(SchemaOutcome::Flagged)) => max.saturating_add(FLAG_BYTES_MAX),
+            // It is the publisher's message with two more properties at most.
+            _ => usize::MAX,
+        };
+        if let Some(message) = for_engine(made, arrival).filter(|it| it.bytes() <= bytes_max) {
+            decision.verdict = MessageAction::Changed(message);
+            return;
+        }
+        (decision.verdict, decision.also) = (MessageAction::Refuse, Vec::new());
+        if let Some(at) = transformer {
+            let schema = all[passed.remove(at).schema].name().to_owned();
+            let reason = format!("the transformed message is larger than {max} bytes").into();
+            decision
+                .failures
+                .insert(0, Failure { schema, reason, outcome: SchemaOutcome::Refused });
+        }
+        decision.failures.iter_mut().for_each(|failure| failure.outcome = SchemaOutcome::Refused);
+    }
+}
+
+/// The reason of the failure that determined the outcome.
+fn reason_of(verdict: &broker_schema::Disposition) -> Option<&str> {
+    use broker_schema::Disposition::{Changed, Disconnect, Pass, Refuse};
+    match verdict {
+        Pass => None,
+        Refuse(reason) | Disconnect(reason) => Some(reason),
+        Changed(made) => {
+            let mark = made.user_properties.iter().find(|(name, _)| name == FAILURE_PROPERTY);
+            mark.map(|(_, reason)| &**reason)
+        }
+    }
+}
+
+fn failure_of(failure: broker_schema::Failure) -> Failure {
+    Failure { schema: failure.name, reason: failure.reason, outcome: failure.outcome }
+}

@@ -1,0 +1,171 @@
+//! Tests that data from released versions still loads: local mode state, data directories, backups
+//! and archives. `e2e/stored/README.md` explains how the fixtures were created.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use e2e::backup_manifests::cluster_manifest;
+use e2e::local::LocalUp;
+use e2e::subprocess::run;
+use serde_json::{Value, json};
+
+use crate::backup::{admin, wait_for_backup};
+use crate::cluster::{binaries, quickstart, secret_entry, wait_until_ready};
+use crate::restart::{is_stored, store};
+use crate::rumqttc_checks::{Users, telemetry};
+use crate::rumqttc_client::Version;
+
+/// Writes the MqttCluster, with a session expiry long enough for a permanent fixture.
+fn put_cluster(folder: &Path, founded_from: &str, level: Option<u16>) -> Result<()> {
+    let mut spec = json!({"version": "0.1.0", "replicas": 3, "foundedFrom": founded_from,
+        "sessions": {"expiryMax": "876000h"}});
+    if let Some(level) = level {
+        spec["brokerConfig"] = json!({"cluster": {"feature_level_max": level}});
+    }
+    Ok(fs::write(
+        folder.join("manifests/cluster.yaml"),
+        cluster_manifest("fleet", spec).to_string(),
+    )?)
+}
+
+fn start(operator: &Path, folder: &Path, state: &str) -> Result<LocalUp> {
+    LocalUp::start(operator, &folder.join("manifests"), &folder.join(state))
+}
+
+/// Founds a cluster from `state.backup`.
+fn restored(operator: &Path, folder: &Path, state: &str, level: Option<u16>) -> Result<LocalUp> {
+    put_cluster(folder, "Backup", level)?;
+    let up = start(operator, folder, state)?;
+    wait_for_backup(&up, &tokio::runtime::Runtime::new()?)?;
+    admin(&up, folder, "'/v1/cluster/restore?allow_foreign=true' -X POST -T state.backup")?;
+    wait_until_ready(&up)?;
+    Ok(up)
+}
+
+/// Has an operator write `state.backup`, `state` and, if supported, `archive.backup`. The state is
+/// restored from the backup, so its data directories have a snapshot followed by log entries.
+fn write(operator: &Path, folder: &Path, level: Option<u16>) -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    quickstart(folder)?;
+    put_cluster(folder, "New", level)?;
+    let first = start(operator, folder, "first")?;
+    wait_until_ready(&first)?;
+    runtime.block_on(store(&Users::of(&first)?))?;
+    admin(&first, folder, "/v1/backup --output state.backup")?;
+    drop(first);
+    fs::remove_dir_all(folder.join("first"))?;
+
+    let up = restored(operator, folder, "state", level)?;
+    runtime.block_on(async {
+        let mut pump = Users::of(&up)?.pump(Version::V5, 1).await?;
+        ensure!(pump.publish(&telemetry("later"), "44", 1, true).await?, "it is acknowledged");
+        Ok(())
+    })?;
+    if run(&operator.to_string_lossy(), &["ctl", "--help"]).is_ok() {
+        ctl(operator, &up, "backup", &folder.join("archive.backup"))?;
+    }
+    fs::write(folder.join("password"), secret_entry(&up, "pump-17-mqtt", "password")?)?;
+    Ok(())
+}
+
+fn ctl(operator: &Path, up: &LocalUp, command: &str, file: &Path) -> Result<String> {
+    let [operator, state, file] = [operator, &up.state, file].map(Path::to_string_lossy);
+    run(&operator, &["ctl", command, "--file", &file, "--state", &state])
+}
+
+/// The cluster has everything of `state`: messages, the session, the password and the CA.
+fn has_everything(up: &LocalUp, [password, ca]: &[Vec<u8>; 2]) -> Result<()> {
+    wait_until_ready(up)?;
+    ensure!(secret_entry(up, "pump-17-mqtt", "password")? == *password, "another password");
+    let bundle = String::from_utf8(secret_entry(up, "fleet-ca-bundle", "ca.crt")?)?;
+    ensure!(bundle.contains(std::str::from_utf8(ca)?), "another CA");
+    let found = tokio::runtime::Runtime::new()?.block_on(async {
+        let people = Users::of(up)?;
+        is_stored(&people).await?;
+        let mut control = people.control_room(Version::V5, 2).await?;
+        control.subscribe(&telemetry("later"), 1).await?;
+        ensure!(control.payloads(1).await? == ["44"], "the log behind the snapshot is lost");
+        Ok(())
+    });
+    found.with_context(|| format!("local up printed:\n{}", up.printed()))
+}
+
+/// Today's programs open all that [`write`] left, and raise it to today's feature level.
+fn opens(folder: &Path, has_archive: bool) -> Result<()> {
+    let operator = binaries().join("mqtt-operator");
+    let issued = [fs::read(folder.join("password"))?, fs::read(folder.join("ca.crt"))?];
+    put_cluster(folder, "Backup", None)?;
+    has_everything(&start(&operator, folder, "state")?, &issued).context("the laptop state")?;
+
+    let up = restored(&operator, folder, "from-backup", None).context("the backup")?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    runtime.block_on(is_stored(&Users::of(&up)?)).context("the backup")?;
+    drop(up);
+
+    if has_archive {
+        let up = start(&operator, folder, "from-archive")?;
+        wait_for_backup(&up, &runtime)?;
+        ctl(&operator, &up, "restore", &folder.join("archive.backup"))?;
+        has_everything(&up, &issued).context("the archive")?;
+    }
+    Ok(())
+}
+
+fn stored_opens(name: &str, has_archive: bool) -> Result<()> {
+    if !test_kit::has(&["curl"]) {
+        return Ok(());
+    }
+    let folder = tempfile::tempdir()?;
+    test_kit::unpack(&format!("{name}-laptop"), folder.path());
+    let file = folder.path().join("state/clusters/fleet/cluster.json");
+    let mut record: Value = serde_json::from_slice(&fs::read(&file)?)?;
+    give_free_ports(&mut record["ports"]);
+    fs::write(file, record.to_string())?;
+    opens(folder.path(), has_archive)
+}
+
+/// The ports that the state remembers may be another test's by now.
+fn give_free_ports(ports: &mut Value) {
+    match ports {
+        Value::Object(entries) => entries.values_mut().for_each(give_free_ports),
+        port if *port != 0 => *port = test_kit::free_port().into(),
+        _ => {}
+    }
+}
+
+#[test]
+fn what_was_stored_at_feature_level_1_opens() -> Result<()> {
+    stored_opens("8f80ee7-level-1", false)
+}
+
+#[test]
+fn what_was_stored_at_feature_level_2_opens() -> Result<()> {
+    stored_opens("8f80ee7", false)
+}
+
+#[test]
+fn what_was_stored_at_feature_level_3_opens() -> Result<()> {
+    stored_opens("d37022e", true)
+}
+
+#[test]
+fn what_was_stored_at_feature_level_4_opens() -> Result<()> {
+    stored_opens("b0e0da6", true)
+}
+
+#[test]
+fn what_was_stored_at_feature_level_5_opens() -> Result<()> {
+    stored_opens("ad1a832", true)
+}
+
+#[test]
+fn the_state_backup_and_archive_of_the_previous_version_open() -> Result<()> {
+    let previous = test_kit::previous("mqtt-operator");
+    let (Some(previous), true) = (previous, test_kit::has(&["curl"])) else { return Ok(()) };
+    let level = std::env::var("DUNLIN_STORE_LEVEL").ok().map(|level| level.parse()).transpose()?;
+    let folder = tempfile::tempdir()?;
+    write(&previous, folder.path(), level)?;
+    test_kit::store("laptop", folder.path());
+    opens(folder.path(), folder.path().join("archive.backup").exists())
+}

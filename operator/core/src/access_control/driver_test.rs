@@ -1,0 +1,304 @@
+//! Tests of the driver with three simulated brokers, under virtual time.
+
+use std::collections::HashSet;
+use std::num::NonZeroU32;
+use std::time::{Duration, Instant};
+
+use broker_admin_api::{BrokerState, BrokerStatus, Role};
+use broker_policy::{Action, Policy, RecordKey, Revision};
+use jiff::Timestamp;
+use operator_api::{MqttAcl, MqttUser};
+
+use super::{BrokerStatuses, Driver, FailureKind, PushFailure, Report, RetrySchedule, SyncState};
+use crate::cluster::ValidatedCluster;
+use crate::cluster::fixture::validated;
+use crate::membership::simulated::SimulatedCluster;
+use crate::policy::{DATED_CERTIFICATES_LEVEL, Problem, REPLAY_LEVEL, UserCredential, UserInput};
+
+const SECOND: Duration = Duration::from_secs(1);
+const SCHEDULE: RetrySchedule = RetrySchedule {
+    first: SECOND,
+    refused_max: Duration::from_secs(10),
+    transient_max: Duration::from_secs(3),
+    jitter: 0.25,
+};
+
+struct World {
+    driver: Driver,
+    cluster: ValidatedCluster,
+    survey: BrokerStatuses,
+    now: Instant,
+}
+
+fn user(name: &str) -> MqttUser {
+    let spec = "{clusterRef: {name: fleet}, authentication: {x509: {}}}";
+    MqttUser::new(name, serde_yaml::from_str(spec).unwrap())
+}
+
+impl World {
+    /// Brokers `b-0` to `b-2` enforce a policy with the user `old`.
+    fn new() -> Self {
+        let simulated = SimulatedCluster::formed(3);
+        let answers = simulated.brokers.iter().map(|b| (b.name.clone(), simulated.status(b)));
+        let survey = BrokerStatuses { answers: answers.collect(), silent: Vec::new() };
+        #[expect(clippy::disallowed_methods, reason = "only the origin of the virtual time")]
+        let now = Instant::now();
+        let cluster = validated("{version: 0.1.0}");
+        let mut world = Self { driver: Driver::new(SCHEDULE), cluster, survey, now };
+        let revision = world.compile(&["old"]);
+        world.enforce(revision);
+        world.observe();
+        world
+    }
+
+    fn compile(&mut self, names: &[&str]) -> Revision {
+        let users: Vec<MqttUser> = names.iter().copied().map(user).collect();
+        let credential = UserCredential::CertificateSince(NonZeroU32::MIN);
+        let inputs = users.iter().map(|user| UserInput { user, credential: credential.clone() });
+        self.driver.compile(&self.cluster, inputs.collect(), Vec::new());
+        self.driver.revision().unwrap()
+    }
+
+    fn broker(&mut self, name: &str) -> &mut BrokerStatus {
+        self.survey.answers.get_mut(name).unwrap()
+    }
+
+    fn enforce(&mut self, revision: Revision) {
+        for status in self.survey.answers.values_mut() {
+            status.policy.applied_revision = revision.to_string();
+            status.policy.enforced_revision = revision.to_string();
+        }
+    }
+
+    fn observe(&mut self) -> SyncState {
+        self.driver.observe(&self.survey, self.now)
+    }
+
+    /// Fails a push without jitter, and returns the delay in seconds.
+    fn fail(&mut self, kind: FailureKind) -> u64 {
+        let failure =
+            PushFailure { kind, reason: "Failed", summary: "short".into(), detail: "long".into() };
+        self.driver.push_failed(failure, self.now, 0.5);
+        self.driver.retry_in(self.now).as_secs()
+    }
+
+    fn report(&self) -> Report<'_> {
+        self.driver.report(Timestamp::UNIX_EPOCH).unwrap()
+    }
+
+    /// The reason of a user's condition `Ready`.
+    fn reason(&self, name: &str) -> String {
+        let status = self.report().user(&user(name), None, None, None).unwrap();
+        status.conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap().reason
+    }
+}
+
+#[test]
+fn a_new_user_is_pending_from_its_compilation_until_the_last_broker_enforces_it() {
+    let mut world = World::new();
+    let revision = world.compile(&["old", "new"]);
+    assert_eq!([world.reason("old"), world.reason("new")], ["Enforced", "Propagating"]);
+    world.driver.pushed();
+    world.enforce(revision);
+    world.broker("b-2").policy.enforced_revision.clear();
+    assert_eq!(world.observe(), SyncState::Behind);
+    assert_eq!((world.driver.enforced_by(), &*world.reason("new")), (2, "Propagating"));
+    world.enforce(revision);
+    world.now += 5 * SECOND;
+    assert_eq!(world.observe(), SyncState::Enforced { took: Some(5 * SECOND) });
+    assert_eq!(world.reason("new"), "Enforced");
+    assert_eq!(world.observe(), SyncState::Enforced { took: None });
+}
+
+#[test]
+fn an_earlier_edit_is_enforced_while_a_later_one_is_on_its_way() {
+    let mut world = World::new();
+    let first = world.compile(&["first"]);
+    world.observe();
+    world.driver.pushed();
+    world.compile(&["first", "second"]);
+    world.enforce(first);
+    world.now += 5 * SECOND;
+    world.observe();
+    assert_eq!([world.reason("first"), world.reason("second")], ["Enforced", "Propagating"]);
+    assert!(!world.driver.is_overdue(world.now), "the brokers keep up");
+}
+
+#[test]
+fn a_deleted_user_is_not_forgotten_while_a_silent_broker_may_know_it() {
+    let mut world = World::new();
+    let revision = world.compile(&[]);
+    world.enforce(revision);
+    world.survey.answers.remove("b-2");
+    world.survey.silent.push("b-2".into());
+    world.observe();
+    assert!(!world.report().is_forgotten("old"));
+    assert!(world.driver.obstacle().message.ends_with("no response from b-2"));
+    world.survey.silent.clear();
+    world.observe();
+    assert!(world.report().is_forgotten("old"));
+}
+
+#[test]
+fn a_change_is_overdue_two_seconds_after_brokers_first_answer_without_it() {
+    let mut world = World::new();
+    world.compile(&["new"]);
+    assert_eq!(world.driver.observe(&BrokerStatuses::default(), world.now), SyncState::Unknown);
+    let overdue = [60, 1, 1].map(|seconds| {
+        world.now += seconds * SECOND;
+        world.observe();
+        world.driver.is_overdue(world.now)
+    });
+    assert_eq!(overdue, [false, false, true]);
+}
+
+#[test]
+fn a_report_that_skips_waiting_users_still_has_problems_and_enforced_users() {
+    let mut world = World::new();
+    world.compile(&["old", "new"]);
+    let mut report = world.report();
+    report.skip_waiting();
+    assert_eq!(report.user(&user("new"), None, None, None), None);
+    assert!(report.user(&user("new"), None, Some(&Problem::unknown_cluster("x")), None).is_some());
+    let written = report.user(&user("old"), None, None, None).unwrap();
+    assert_eq!(report.user(&user("old"), Some(&written), None, None), None);
+}
+
+#[test]
+fn delays_double_up_to_a_limit_that_depends_on_the_failure() {
+    let mut world = World::new();
+    assert_eq!([FailureKind::Refused; 6].map(|kind| world.fail(kind)), [1, 2, 4, 8, 10, 10]);
+    world.driver.pushed();
+    assert_eq!([FailureKind::NoBroker; 4].map(|kind| world.fail(kind)), [1, 2, 3, 3]);
+    let delay = |random| SCHEDULE.delay(FailureKind::Contended, u32::MAX, random).as_millis();
+    assert_eq!([0.0, 1.0].map(delay), [2_250, 3_750]);
+}
+
+#[test]
+fn a_failed_push_waits_for_its_delay_but_an_edit_does_not() {
+    let mut world = World::new();
+    world.compile(&["old", "new"]);
+    world.fail(FailureKind::Refused);
+    assert!(world.driver.due(world.now).is_none());
+    assert!(world.driver.due(world.now + SECOND).is_some());
+    world.compile(&["new"]);
+    assert!(world.driver.due(world.now).is_some());
+}
+
+#[test]
+fn pending_users_show_a_failure_until_the_edit_is_taken_back() {
+    let mut world = World::new();
+    world.compile(&["old", "new"]);
+    world.fail(FailureKind::Refused);
+    world.observe();
+    assert_eq!([world.reason("old"), world.reason("new")], ["Enforced", "Failed"]);
+    assert_eq!(world.driver.obstacle().message, "short");
+    world.compile(&["old"]);
+    world.observe();
+    assert_eq!(world.driver.failure(), None);
+}
+
+#[test]
+fn a_push_to_brokers_that_do_not_serve_yet_is_delayed_but_no_failure() {
+    let mut world = World::new();
+    world.compile(&["new"]);
+    world.survey.answers.values_mut().for_each(|status| status.state = BrokerState::Uninitialised);
+    world.observe();
+    assert_eq!(world.fail(FailureKind::NoBroker), 1);
+    assert_eq!(world.driver.failure(), None);
+    assert_eq!(world.reason("new"), "NoBrokerServes");
+}
+
+#[test]
+fn after_a_restart_unchanged_users_are_enforced_only_if_all_brokers_agree_with_the_leader() {
+    for (lags, reason) in [(false, "Enforced"), (true, "Propagating")] {
+        let mut world = World::new();
+        world.driver = Driver::new(SCHEDULE);
+        world.compile(&["old", "new"]);
+        if lags {
+            world.broker("b-2").policy.enforced_revision.clear();
+        }
+        world.observe();
+        world.driver.compared(&world.survey, &HashSet::from([RecordKey::client("new")]));
+        assert_eq!([world.reason("old"), world.reason("new")], [reason, "Propagating"]);
+    }
+}
+
+#[test]
+fn certificates_are_dated_once_the_brokers_support_it_unless_the_authority_is_external() {
+    let mut world = World::new();
+    assert!(!world.driver.learn_level(&world.survey));
+    let undated = world.compile(&["old"]);
+    world.broker("b-1").cluster_feature_level = DATED_CERTIFICATES_LEVEL;
+    assert!(world.driver.learn_level(&world.survey));
+    assert!(!world.driver.learn_level(&world.survey), "it is news once");
+    assert!(world.driver.must_compile(&world.cluster));
+    assert_ne!(world.compile(&["old"]), undated);
+    assert!(!world.driver.must_compile(&world.cluster));
+    world.cluster.authority_secret = Some("own-ca".into());
+    assert!(world.driver.must_compile(&world.cluster));
+    assert_eq!(world.compile(&["old"]), undated);
+}
+
+#[test]
+fn of_two_leaders_the_one_with_the_higher_term_counts() {
+    let mut world = World::new();
+    let revision = world.compile(&["new"]);
+    world.broker("b-0").raft.role = Role::Leader;
+    let newer = world.broker("b-2");
+    newer.raft.role = Role::Leader;
+    newer.raft.term += 1;
+    newer.policy.applied_revision = revision.to_string();
+    assert_eq!(world.survey.leader_first(), ["b-2", "b-0", "b-1"]);
+    assert_eq!(world.survey.applied(), Some(revision));
+}
+
+#[test]
+fn replay_waits_for_its_feature_level_and_the_other_actions_do_not() {
+    let spec = "{clusterRef: {name: fleet}, subjects: [{user: old}],
+        rules: [{effect: Allow, actions: [Subscribe, Replay], topics: [a]}]}";
+    let (acl, user) = (MqttAcl::new("past", serde_yaml::from_str(spec).unwrap()), user("old"));
+    let compile = |world: &mut World| {
+        let users = vec![UserInput { user: &user, credential: UserCredential::Certificate }];
+        world.driver.compile(&world.cluster, users, vec![&acl]);
+        let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
+        let rights = policy.authorizer(Some("old"), "c");
+        let conditions = world.report().acl(&acl, None).unwrap().conditions;
+        let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready").unwrap();
+        ([Action::Subscribe, Action::Replay].map(|action| rights.allows(action, "a")), ready.reason)
+    };
+    let mut world = World::new();
+    compile(&mut world);
+    for (known, level, replays, reason) in [
+        (1, 1, false, "BrokersTooOld"),
+        (REPLAY_LEVEL - 1, REPLAY_LEVEL - 1, false, "BrokersTooOld"),
+        (REPLAY_LEVEL, REPLAY_LEVEL - 1, false, "Propagating"),
+        (REPLAY_LEVEL, REPLAY_LEVEL, true, "Propagating"),
+    ] {
+        world.survey.answers.values_mut().for_each(|broker| broker.feature_level = known);
+        world.broker("b-1").cluster_feature_level = level;
+        assert!(
+            world.driver.learn_level(&world.survey) && world.driver.must_compile(&world.cluster)
+        );
+        assert_eq!(compile(&mut world), ([true, replays], reason.to_owned()));
+        assert!(!world.driver.learn_level(&world.survey));
+    }
+}
+
+#[test]
+fn a_bcrypt_hash_is_held_back_from_brokers_that_would_refuse_the_whole_policy() {
+    let (mut world, user) = (World::new(), user("old"));
+    let hash = broker_policy::PasswordHash::parse_any(&format!("$2b$04${}", ".".repeat(53)));
+    let credential = UserCredential::Password(hash.unwrap(), None);
+    for (level, has_password, reason) in [(3, false, "BrokersTooOld"), (4, true, "Propagating")] {
+        for broker in world.survey.answers.values_mut() {
+            (broker.feature_level, broker.cluster_feature_level) = (level, level);
+        }
+        assert!(world.driver.learn_level(&world.survey));
+        let users = vec![UserInput { user: &user, credential: credential.clone() }];
+        world.driver.compile(&world.cluster, users, Vec::new());
+        let policy = Policy::from(world.driver.due(world.now).unwrap().clone());
+        assert_eq!(policy.client("old").unwrap().password.is_some(), has_password);
+        assert_eq!(world.reason("old"), reason);
+    }
+}

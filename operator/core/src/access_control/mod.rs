@@ -1,0 +1,24 @@
+//! Reconciles a cluster's users and ACLs, on Kubernetes and in local mode. Pure.
+//!
+//! The [`Driver`] is the state machine. A platform stores objects, credentials and statuses, and
+//! repeats these steps:
+//!
+//! 1. [`Driver::compile`], if an object or a credential has changed, and [`Driver::integrate`].
+//! 2. [`Driver::observe`], with the polled [`BrokerStatuses`].
+//! 3. [`Driver::due`] returns the records to send; [`Driver::pushed`] or [`Driver::push_failed`]
+//!    records the result.
+//! 4. [`Driver::report`] returns the statuses to write.
+
+mod broker_statuses;
+mod driver;
+#[cfg(test)]
+mod driver_test;
+mod report;
+mod retry;
+mod revoked;
+
+pub use broker_statuses::{BrokerStatuses, Coverage, is_serving};
+pub use driver::{Driver, Obstacle, SyncState};
+pub use report::Report;
+pub use retry::{FailureKind, PushFailure, RetrySchedule};
+pub use revoked::ListSource;

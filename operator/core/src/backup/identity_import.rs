@@ -1,0 +1,123 @@
+//! Imports an archive's CA and user credentials into a new cluster. Pure.
+//!
+//! Removing a user from the policy deletes its sessions, and an MqttUser may be created late. Until
+//! then an archived user has a placeholder record that keeps its sessions and allows no login.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+use operator_api::MqttUser;
+use operator_api::cluster::BackupSource;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Identities;
+use crate::cluster::ValidatedCluster;
+
+/// The maximum number of missing users listed in a message.
+const NAMED_MAX: usize = 5;
+/// The time in which an MqttUser can still claim its archived credentials and sessions.
+pub(crate) const CLAIM_WITHIN: SignedDuration = SignedDuration::from_hours(24);
+
+/// The identities of a verified archive. A user is removed once its MqttUser claims it. In the end
+/// only the archive's origin remains, without secrets.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct IdentityImport {
+    /// The `foundedFrom.backup` that chose the archive; `None` for a file.
+    pub source: Option<BackupSource>,
+    /// The archive's name.
+    pub archive: String,
+    /// Its identities.
+    pub identities: Identities,
+    /// The time when the restored cluster first enforced its manifests.
+    pub restored_at: Option<Timestamp>,
+}
+
+/// The progress of a restore, without secrets. It is small enough for a single write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claims {
+    restored_at: Option<Timestamp>,
+    /// Whether each user of the initial import, in order, has been claimed.
+    claimed: Vec<bool>,
+}
+
+impl IdentityImport {
+    /// The changes from the `first` state of the import to the current one.
+    #[must_use]
+    pub fn claims_since(&self, first: &Self) -> Claims {
+        let has_left = |name| !self.identities.users.contains_key(name);
+        let claimed = first.identities.users.keys().map(has_left).collect();
+        Claims { restored_at: self.restored_at, claimed }
+    }
+
+    /// The reverse of [`claims_since`](Self::claims_since).
+    #[must_use]
+    pub fn after(mut self, claims: Claims) -> Self {
+        let mut claimed = claims.claimed.into_iter();
+        self.identities.users.retain(|_, _| claimed.next() != Some(true));
+        Self { restored_at: claims.restored_at, ..self }
+    }
+
+    /// Whether the import is unfinished and still contains secrets.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        !self.identities.authority.is_empty()
+    }
+
+    /// Placeholders for archived users that are not `present`. Compile them without credentials.
+    pub fn stand_ins<'a>(
+        &self,
+        cluster: &ValidatedCluster,
+        present: impl Iterator<Item = &'a MqttUser>,
+    ) -> Vec<MqttUser> {
+        let present: BTreeSet<String> = present.map(MqttUser::username).collect();
+        let missing = self.identities.users.keys().filter(|name| !present.contains(*name));
+        let stand_in = |username: &String| {
+            let spec = json!({"clusterRef": {"name": cluster.name}, "username": username});
+            // No object has a colon in its name.
+            Some(MqttUser::new(&format!("archived:{username}"), serde_json::from_value(spec).ok()?))
+        };
+        missing.filter_map(stand_in).collect()
+    }
+
+    /// The import after the manifests were enforced; `None` if unchanged. The `claimed` users are
+    /// removed, so a recreated MqttUser gets new credentials.
+    pub fn settled<'a>(
+        &self,
+        cluster: &ValidatedCluster,
+        claimed: impl Iterator<Item = &'a MqttUser>,
+        now: Timestamp,
+    ) -> Option<Self> {
+        let mut next = self.clone();
+        let since = *next.restored_at.get_or_insert(now);
+        let Identities { users, authority, enrolment, .. } = &mut next.identities;
+        for user in claimed {
+            users.remove(&user.username());
+        }
+        if users.is_empty() || !cluster.awaits_backup || now.duration_since(since) >= CLAIM_WITHIN {
+            users.clear();
+            authority.clear();
+            enrolment.clear();
+        }
+        (next != *self).then_some(next)
+    }
+
+    /// A human-readable summary of a finished restore.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let (archive, users) = (&self.archive, &self.identities.users);
+        if users.is_empty() {
+            return format!("restored from {archive}");
+        }
+        let named: Vec<&str> = users.keys().take(NAMED_MAX).map(String::as_str).collect();
+        format!(
+            "restored from {archive}, but an MqttUser with credentials is missing for {} of its \
+             users ({}{}): apply them within {} hours of the restore to keep their credentials \
+             and sessions, or set spec.foundedFrom to New to drop them now",
+            users.len(),
+            named.join(", "),
+            if users.len() > NAMED_MAX { ", …" } else { "" },
+            CLAIM_WITHIN.as_hours()
+        )
+    }
+}

@@ -1,0 +1,74 @@
+//! Exports the dynamic-security plugin's file. In Mosquitto 2.0 it supports neither `%u` nor `%c`.
+
+use std::collections::BTreeMap;
+
+use broker_policy::dynsec_json::{DocumentForm, export};
+use broker_policy::record::PRIORITY_LIMIT;
+use broker_policy::{
+    Acl, AclType, Client, Group, InvalidRecord, Policy, Record, Role, RoleAssignment,
+};
+
+use super::personal;
+use crate::Difference::Gap;
+use crate::Report;
+use crate::roles::{clients, in_order};
+use crate::topic::{has_level, replace_level};
+
+pub(super) fn write(policy: &Policy, report: &mut Report) -> Result<String, InvalidRecord> {
+    let mut roles = BTreeMap::new();
+    let mut assign = |username: Option<&str>| {
+        let mut assigned = Vec::new();
+        for (priority, role) in (0..).zip(in_order(policy, username).into_iter().rev()) {
+            let is_personal = role.acls.iter().any(|acl| has_level(&acl.topic, "%u"));
+            let own = username.filter(|_| is_personal);
+            let name = own.map_or_else(|| role.name.clone(), |own| format!("{}:{own}", role.name));
+            assigned.push(RoleAssignment::with_priority(name.clone(), priority));
+            roles.entry(name).or_insert_with(|| acls(policy, role, own, report));
+        }
+        assigned
+    };
+    let mut records = vec![Record::Settings(policy.settings().clone())];
+    for client in clients(policy) {
+        let roles = assign(Some(&client.username));
+        records.push(Record::Client(Client { roles, groups: Vec::new(), ..client.clone() }));
+    }
+    if let Some(name) = policy.settings().anonymous_group.clone() {
+        records.push(Record::Group(Group { name, roles: assign(None), ..Group::default() }));
+    }
+    records.extend(
+        roles.into_iter().map(|(name, acls)| Record::Role(Role { acls, ..Role::new(name) })),
+    );
+    Ok(export(&Policy::from_records(records)?, DocumentForm::V2_0))
+}
+
+fn acls(policy: &Policy, role: &Role, username: Option<&str>, report: &mut Report) -> Vec<Acl> {
+    let mut acls = personal(role, username);
+    for acl in acls.iter_mut().filter(|acl| has_level(&acl.topic, "%c")) {
+        if acl.allow {
+            report.about(Gap, "In these roles, ACLs with %c need Mosquitto 2.1", &role.name);
+        } else {
+            report.about(
+                Gap,
+                "In these roles, denials with %c now apply to every client ID",
+                &role.name,
+            );
+            acl.topic = replace_level(&acl.topic, "%c", "+");
+        }
+    }
+    // To the plugin, a leading wildcard also covers subscriptions to $SYS.
+    let defaults = policy.settings().default_access;
+    for (acl_type, allow) in [
+        (AclType::SubscribePattern, defaults.subscribe),
+        (AclType::UnsubscribePattern, defaults.unsubscribe),
+    ] {
+        if acls.iter().any(|acl| acl.acl_type == acl_type && acl.topic.starts_with(['#', '+'])) {
+            acls.extend(["$SYS/#", "$share/+/$SYS/#"].map(|topic| Acl {
+                acl_type,
+                topic: topic.to_owned(),
+                priority: PRIORITY_LIMIT,
+                allow,
+            }));
+        }
+    }
+    acls
+}

@@ -1,0 +1,224 @@
+//! External CAs: either four intermediates, or one CA under which the operator creates them. Pure.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+
+use crate::authority::{self, Authority};
+use crate::ca_validation::{ChainLink, unfit};
+use crate::dry_run;
+use crate::ensure::SecretData;
+use crate::error::PkiError;
+use crate::hierarchy::{Ca, Counters, Hierarchy, Names, each_certificate, id, not_after};
+use crate::parent_ca::{self, ParentCa};
+use crate::purpose::Purpose;
+use crate::reconcile_ca::CaSpec;
+use crate::secret_layout::{self, Keys, Marks};
+
+/// Reads a root with four intermediates for issuing, without renewing any.
+///
+/// # Errors
+/// [`PkiError::AuthorityBroken`] if an entry is missing, damaged or inconsistent,
+/// [`PkiError::GivenAuthorityEnded`] if one has expired.
+pub fn given_authority(data: &SecretData, now: Timestamp) -> Result<Authority, PkiError> {
+    let authority = authority::read(data)?;
+    check_ends(&places(&authority.current), now)?;
+    Ok(authority)
+}
+
+/// Whether two Secrets, user-provided or operator-managed, derive from the same external CA.
+#[must_use]
+pub fn have_one_source(one: &SecretData, other: &SecretData) -> bool {
+    let others = sources(other);
+    sources(one).iter().any(|source| others.contains(source))
+}
+
+fn sources(data: &SecretData) -> Vec<String> {
+    if !has_four(data) {
+        // Every reissue of a CA has the same ID, so any time will do.
+        return ParentCa::read(data, Timestamp::MIN).iter().map(ParentCa::id).collect();
+    }
+    let Ok(authority) = secret_layout::read(data, Keys::Ignored) else { return Vec::new() };
+    let source = |hierarchy: &Hierarchy| {
+        let client = &hierarchy.intermediate(Purpose::Client).certificate;
+        hierarchy.signer.clone().unwrap_or_else(|| id(Purpose::Client.as_str(), client))
+    };
+    std::iter::once(&authority.current).chain(&authority.next).map(source).collect()
+}
+
+fn has_four(data: &SecretData) -> bool {
+    let has_one = data.contains_key(parent_ca::CERTIFICATE) || data.contains_key(parent_ca::KEY);
+    Purpose::ALL.iter().any(|purpose| data.contains_key(&format!("{purpose}.crt")))
+        || !has_one && data.contains_key("root.crt")
+}
+
+/// The contents of an external CA Secret.
+pub(crate) enum ExternalCa {
+    Four(Box<Hierarchy>),
+    One(Box<ParentCa>),
+}
+
+impl ExternalCa {
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`], [`PkiError::GivenAuthorityEnded`].
+    pub(crate) fn read(data: &SecretData, now: Timestamp) -> Result<Self, PkiError> {
+        let given = if has_four(data) {
+            let read = secret_layout::read_hierarchy(data, "", Marks::default(), Keys::Needed);
+            let mut four = read.map_err(|error| match error {
+                PkiError::AuthorityBroken { entry, problem } => {
+                    unfit(&entry, problem + "; correct the Secret, all entries in one edit")
+                }
+                other => other,
+            })?;
+            // An external root signs nothing here, so its key is never copied.
+            four.root.key = None;
+            Self::Four(Box::new(four))
+        } else {
+            Self::One(Box::new(ParentCa::read(data, now)?))
+        };
+        check_ends(&given.places(), now)?;
+        Ok(given)
+    }
+
+    fn places(&self) -> Vec<ChainLink> {
+        match self {
+            Self::Four(four) => places(four),
+            Self::One(one) => one.places(),
+        }
+    }
+
+    /// Validates only certificates that are not yet `in_use`, so a working CA is never rejected.
+    ///
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`].
+    pub(crate) fn check(
+        &self,
+        in_use: Option<&Hierarchy>,
+        server_names: &[String],
+        now: Timestamp,
+    ) -> Result<(), PkiError> {
+        self.new_places(in_use).iter().try_for_each(|place| place.check(server_names, now))
+    }
+
+    /// Verifies test leaves of the `wanted` CAs, on each path with a certificate that is not yet
+    /// `in_use`.
+    ///
+    /// # Errors
+    /// [`PkiError::GivenAuthorityUnfit`].
+    pub(crate) fn try_out(
+        &self,
+        wanted: &Hierarchy,
+        in_use: Option<&Hierarchy>,
+        wish: &CaSpec<'_>,
+        now: Timestamp,
+    ) -> Result<(), PkiError> {
+        let new = self.new_places(in_use);
+        for purpose in Purpose::ALL {
+            let path = dry_run::path(wanted, purpose);
+            let suspects: Vec<&ChainLink> =
+                new.iter().filter(|new| path.contains(&new.pem)).collect();
+            let Some(lowest) = suspects.first() else { continue };
+            if let Some(fault) = dry_run::refusal(wanted, purpose, wish, now) {
+                return Err(suspects.iter().find_map(|place| place.obstacle()).unwrap_or_else(
+                    || {
+                        let problem = format!(
+                            "a {purpose} certificate issued under it would be rejected: it {fault}"
+                        );
+                        unfit(&lowest.entry, problem)
+                    },
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn new_places(&self, in_use: Option<&Hierarchy>) -> Vec<ChainLink> {
+        let known = in_use.map(places).unwrap_or_default();
+        let is_new = |place: &ChainLink| {
+            let is_same =
+                |known: &ChainLink| known.pem == place.pem && known.purpose == place.purpose;
+            !known.iter().any(is_same)
+        };
+        self.places().into_iter().filter(is_new).collect()
+    }
+
+    /// The desired issuing CAs. Intermediates `kept` under the same CA are reused, so reissuing
+    /// that CA with the same key changes no intermediate or leaf.
+    pub(crate) fn wanted(
+        &self,
+        kept: Option<&Authority>,
+        wish: &CaSpec<'_>,
+        now: Timestamp,
+    ) -> Result<Hierarchy, PkiError> {
+        let reached = kept.map_or_else(Counters::default, |kept| kept.current.counters);
+        let counters = wish.counters.at_least(reached);
+        let mut known = kept.into_iter().flat_map(|kept| kept.next.iter().chain([&kept.current]));
+        let one = match self {
+            Self::Four(four) => {
+                let same = known.find(|known| known.ids() == four.ids());
+                let counters = same.map_or(counters, |same| same.counters);
+                return Ok(Hierarchy { counters, ..Hierarchy::clone(four) });
+            }
+            Self::One(one) => one,
+        };
+        let (root, chain) = (Ca::without_key(one.root_pem().to_owned()), one.chain_pem());
+        let signer = Some(one.id());
+        let Some(same) = known.find(|known| known.signer == signer) else {
+            let mut made =
+                Hierarchy { root, chain, intermediates: BTreeMap::new(), signer, counters };
+            made.replace(&Purpose::ALL, &one.signer, Names::Later(wish.cluster_name), now)?;
+            return Ok(made);
+        };
+        let mut same = Hierarchy { root, chain, ..same.clone() };
+        same.renew_intermediates(Some(&one.signer), now)?;
+        if !wish.is_founded || kept.is_some_and(|kept| kept.next.is_some()) {
+            return Ok(same);
+        }
+        Ok(same.rotated(wish.counters, &one.signer, wish.cluster_name, now)?.unwrap_or(same))
+    }
+
+    /// Updates the issuing CAs' chain with reissued certificates, so that it does not expire while
+    /// a rotation is waiting.
+    pub(crate) fn refresh(&self, current: &mut Hierarchy) {
+        if let Self::One(one) = self
+            && current.signer == Some(one.id())
+            && current.root_id() == id(crate::hierarchy::ROOT, one.root_pem())
+        {
+            current.root = Ca::without_key(one.root_pem().to_owned());
+            current.chain = one.chain_pem();
+        }
+    }
+}
+
+fn places(hierarchy: &Hierarchy) -> Vec<ChainLink> {
+    let mut all: Vec<ChainLink> = Purpose::ALL
+        .map(|purpose| ChainLink {
+            entry: format!("{purpose}.crt"),
+            pem: hierarchy.intermediate(purpose).certificate.clone(),
+            purpose: Some(purpose),
+            tiers_below: 0,
+            is_above_server: purpose == Purpose::Server,
+        })
+        .into();
+    let chain = each_certificate(&hierarchy.chain).into_iter();
+    let chain = chain.map(|pem| (secret_layout::CHAIN, pem, Some(Purpose::Peer)));
+    let above = chain.chain([("root.crt", hierarchy.root.certificate.clone(), None)]);
+    all.extend(above.enumerate().map(|(at, (entry, pem, purpose))| ChainLink {
+        entry: entry.to_owned(),
+        pem,
+        purpose,
+        tiers_below: at + 1,
+        is_above_server: true,
+    }));
+    all
+}
+
+fn check_ends(places: &[ChainLink], now: Timestamp) -> Result<(), PkiError> {
+    for place in places {
+        let not_after = not_after(&place.pem);
+        if now >= not_after {
+            return Err(PkiError::GivenAuthorityEnded { entry: place.entry.clone(), not_after });
+        }
+    }
+    Ok(())
+}

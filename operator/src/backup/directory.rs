@@ -1,0 +1,87 @@
+//! Archive storage in a directory. IO.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use bytes::BytesMut;
+use futures::{StreamExt as _, TryStreamExt as _};
+use operator_core::backup::{Failure, Reason};
+use tokio::fs::{self, File};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::ByteStream;
+
+/// Suffix of a file that is still being written.
+pub(super) const PARTIAL: &str = ".partial";
+const PIECE_BYTES: usize = 256 << 10;
+
+fn failure(act: &str, path: &Path, error: &io::Error) -> Failure {
+    let (reason, advice) = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => (
+            Reason::DestinationFull,
+            "enlarge the volume or remove files; it needs space for the retained archives plus one",
+        ),
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
+            (Reason::AccessDenied, "check its owner and mode; a Job runs as user 10001")
+        }
+        _ => (Reason::DestinationFailed, "check the path and its volume"),
+    };
+    reason.because(format!("cannot {act} {}: {error}: {advice}", path.display()))
+}
+
+pub(super) async fn list(folder: &Path) -> Result<Vec<String>, Failure> {
+    let failed = |error| failure("list", folder, &error);
+    let mut entries = fs::read_dir(folder).await.map_err(failed)?;
+    let mut names = Vec::new();
+    while let Some(entry) = entries.next_entry().await.map_err(failed)? {
+        names.extend(entry.file_name().into_string());
+    }
+    Ok(names)
+}
+
+pub(super) async fn read(path: &Path) -> Result<ByteStream, Failure> {
+    let file = File::open(path).await.map_err(|error| failure("read", path, &error))?;
+    let pieces = futures::stream::try_unfold(file, |mut file| async move {
+        let mut piece = BytesMut::with_capacity(PIECE_BYTES);
+        Ok((file.read_buf(&mut piece).await? > 0).then(|| (piece.freeze(), file)))
+    });
+    let path = path.to_owned();
+    Ok(pieces.map_err(move |error: io::Error| failure("read", &path, &error)).boxed())
+}
+
+/// Atomically writes a file with mode 0600.
+pub(super) async fn write(path: &Path, pieces: ByteStream) -> Result<(), Failure> {
+    let failed = |error| failure("write", path, &error);
+    let mut partial = path.as_os_str().to_owned();
+    partial.push(PARTIAL);
+    // A leftover file may have different permissions.
+    let _ = fs::remove_file(&partial).await;
+    let written = async {
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&partial).await;
+        fill(file.map_err(failed)?, path, pieces).await?;
+        fs::rename(&partial, path).await.map_err(failed)
+    };
+    if let Err(failure) = written.await {
+        let _ = fs::remove_file(&partial).await;
+        return Err(failure);
+    }
+    // Some network file systems cannot sync a directory.
+    if let Ok(folder) = File::open(path.with_file_name(".")).await {
+        let _ = folder.sync_all().await;
+    }
+    Ok(())
+}
+
+async fn fill(mut file: File, path: &Path, mut pieces: ByteStream) -> Result<(), Failure> {
+    let failed = |error| failure("write", path, &error);
+    while let Some(piece) = pieces.try_next().await? {
+        file.write_all(&piece).await.map_err(failed)?;
+    }
+    // Only `flush` reports the failure of the last write.
+    file.flush().await.map_err(failed)?;
+    file.sync_all().await.map_err(failed)
+}
+
+pub(super) async fn remove(path: &Path) -> Result<(), Failure> {
+    fs::remove_file(path).await.map_err(|error| failure("remove", path, &error))
+}

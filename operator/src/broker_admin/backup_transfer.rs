@@ -1,0 +1,91 @@
+//! Backup download and upload. Each transfer has a dedicated connection, and times out only if it
+//! stalls.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_admin_api::{Restored, path};
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _};
+use http::Method;
+use http_body_util::{BodyExt as _, Empty, StreamBody};
+use hyper::body::Frame;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::request::AdminRequest;
+use super::{AdminError, BrokerEndpoint, HttpsAdmin};
+
+/// Timeout for the next chunk of a backup.
+const BACKUP_STALLED_MAX: Duration = Duration::from_secs(90);
+/// Stall timeout for a restore. The broker verifies and stores the whole state after the last
+/// chunk.
+const RESTORE_STALLED_MAX: Duration = Duration::from_secs(600);
+const OCTETS: &str = "application/octet-stream";
+
+/// The chunks of a backup. A truncated backup ends with an error.
+pub type BackupStream = BoxStream<'static, Result<Bytes, AdminError>>;
+
+impl HttpsAdmin {
+    /// Downloads the cluster's state, which contains secrets, from `broker`.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn backup(&self, broker: &BrokerEndpoint) -> Result<BackupStream, AdminError> {
+        let question = AdminRequest::new(broker, Method::GET, path::BACKUP, BACKUP_STALLED_MAX);
+        let request = question.request(OCTETS, Empty::<Bytes>::new())?;
+        let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
+        let started = async {
+            let response = question.send(&mut connection, request).await?;
+            if response.status().is_success() {
+                return Ok(response.into_body().into_data_stream());
+            }
+            Err(question.refused(&question.read(response).await?))
+        };
+        let body = timeout(question.timeout, started).await.map_err(|_| question.timed_out())??;
+        let pieces = futures::stream::try_unfold((body, question), |(mut body, question)| async {
+            match timeout(question.timeout, body.next()).await {
+                Ok(Some(Ok(piece))) => Ok(Some((piece, (body, question)))),
+                Ok(Some(Err(error))) => Err(question.broken(error)),
+                Ok(None) => Ok(None),
+                Err(_) => Err(question.timed_out()),
+            }
+        });
+        Ok(pieces.boxed())
+    }
+
+    /// Bootstraps the cluster on the empty `broker` from a backup. `allow_foreign` accepts another
+    /// cluster's backup. A stream error aborts the request, and nothing is restored.
+    ///
+    /// # Errors
+    /// [`AdminError`]: the broker can't be reached, or it refuses.
+    pub async fn restore(
+        &self,
+        broker: &BrokerEndpoint,
+        allow_foreign: bool,
+        pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<Restored, AdminError> {
+        let path = format!("{}?allow_foreign={allow_foreign}", path::RESTORE);
+        let question = AdminRequest::new(broker, Method::POST, path, RESTORE_STALLED_MAX);
+        let progress = Arc::new(Notify::new());
+        let sent = Arc::clone(&progress);
+        let frames = pieces.map(move |piece| {
+            sent.notify_one();
+            piece.map(Frame::data)
+        });
+        let request = question.request(OCTETS, axum::body::Body::new(StreamBody::new(frames)))?;
+        let mut connection = self.client.connect(broker).await.map_err(|it| question.broken(it))?;
+        let answered = async {
+            let response = question.send(&mut connection, request).await?;
+            question.decode(&question.read(response).await?)
+        };
+        let stalled =
+            async { while timeout(question.timeout, progress.notified()).await.is_ok() {} };
+        tokio::select! {
+            answer = answered => answer,
+            () = stalled => Err(question.timed_out()),
+        }
+    }
+}

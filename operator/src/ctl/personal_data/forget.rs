@@ -1,0 +1,163 @@
+//! `forget`: erases a user's data, verifies the erasure, and reports any remaining data.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use broker_admin_api::{Forgotten, MessagePlace, Person, PersonRequest, path};
+use jiff::Timestamp;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{Inventory, PersonArgs, Session};
+use crate::args::duration;
+use crate::ctl::output::{CommandOutput, printable, relative, sections};
+use crate::shell::quoted;
+
+#[derive(Debug, clap::Args)]
+pub(in crate::ctl) struct ForgetArgs {
+    #[command(flatten)]
+    person: PersonArgs,
+    /// Only list the data that would be removed.
+    #[arg(long)]
+    dry_run: bool,
+    /// The age at which the username is erased from audit entries; 0s for now [default: 720h].
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    audit_term: Option<Duration>,
+}
+
+/// The human-readable erasure report.
+#[derive(Default, Serialize)]
+struct Report {
+    dry_run: bool,
+    topics: Vec<String>,
+    removed: Vec<String>,
+    /// Data that is erased when its retention period expires.
+    later: Vec<String>,
+    /// The user's data that is still in the cluster.
+    left: Vec<String>,
+    /// Data that may be shared, or is outside the cluster.
+    untouched: Vec<String>,
+}
+
+pub(in crate::ctl) async fn forget(session: &Session, args: &ForgetArgs) -> Result<CommandOutput> {
+    let mut inventory = Inventory::take(session, &args.person).await?;
+    inventory.request.without_content = true;
+    inventory.request.audit_term_seconds = args.audit_term.map(|term| term.as_secs());
+    let again = command(session, &inventory);
+    let mut report = Report { dry_run: args.dry_run, ..plan(session, &inventory).await? };
+    if !args.dry_run {
+        let unfinished = |error| anyhow!("{error:#}\nThe erasure is not complete. Run: {again}");
+        let rest = erase(session, &inventory).await.map_err(unfinished)?;
+        report.removed.retain(|one| !rest.contains(one));
+        report.left.extend(rest);
+    }
+    let is_yes = report.left.is_empty();
+    let next = if is_yes || args.dry_run { Vec::new() } else { vec![again] };
+    let nothing = [format!("no data for {:?}", args.person.user)];
+    let text = sections([
+        list("Topics", &report.topics),
+        list(
+            if args.dry_run { "Would remove" } else { "Removed" },
+            if report.removed.is_empty() { &nothing } else { &report.removed },
+        ),
+        list("Later", &report.later),
+        list("Not touched", &report.untouched),
+        list("Remaining", &report.left),
+        list("Then run", &next),
+    ]);
+    Ok(CommandOutput { text, json: json!(report), is_yes })
+}
+
+async fn plan(session: &Session, inventory: &Inventory) -> Result<Report> {
+    let Inventory { person, request, objects, gaps, .. } = inventory;
+    let mut report =
+        Report { topics: request.topics.iter().cloned().collect(), ..Report::default() };
+    (report.removed, report.left) = objects.fates(session);
+    report.removed.extend(holdings(session, inventory, person).await?);
+    report
+        .left
+        .extend(gaps.iter().map(|gap| format!("in-memory data on an unreachable broker: {gap}")));
+
+    let term = request.audit_term_seconds.unwrap_or(PersonRequest::AUDIT_TERM_SECONDS);
+    let now = Timestamp::now().as_second();
+    let entries = inventory.audit().await?;
+    let due = entries.iter().filter(|line| now.abs_diff(line.time.min(now)) >= term).count();
+    report.removed.extend((due > 0).then(|| format!("the name in audit entries: {due}")));
+    // This erasure's own audit entry is the last to be anonymised.
+    let end = relative(now.saturating_add_unsigned(term));
+    report
+        .later
+        .extend((term > 0).then(|| format!("the name in recent audit entries, the last {end}")));
+
+    let sources = super::sources(person);
+    let untouched = &mut report.untouched;
+    untouched.extend(
+        sources
+            .iter()
+            .map(|source| format!("the account at identity provider {source}: delete it there")),
+    );
+    untouched.extend(inventory.uncertain_topics());
+    untouched.extend(objects.untouched.iter().cloned());
+    untouched.extend(
+        person.named_in.iter().map(|record| format!("{record} contains the name: edit it")),
+    );
+    untouched.push("backups, logs, and the brokers' files until they are compacted".into());
+    Ok(report)
+}
+
+/// Returns the data that remains on the brokers.
+async fn erase(session: &Session, inventory: &Inventory) -> Result<Vec<String>> {
+    inventory.objects.delete(session).await?;
+    for (broker, mut request) in inventory.requests() {
+        session.progress.say(&format!("erasing on {}", broker.name));
+        while let Forgotten { next: Some(next) } =
+            inventory.brokers.ask(broker, path::PERSON_FORGET, &request).await?
+        {
+            request.after = Some(next);
+        }
+    }
+    holdings(session, inventory, &inventory.describe().await?).await
+}
+
+/// Describes the user's data on the brokers.
+async fn holdings(
+    session: &Session,
+    inventory: &Inventory,
+    person: &Person,
+) -> Result<Vec<String>> {
+    let mut counts = BTreeMap::<MessagePlace, u64>::new();
+    inventory.messages(session, |message| *counts.entry(message.place).or_default() += 1).await?;
+    let messages = counts.into_iter().map(|(place, count)| {
+        let label = match place {
+            MessagePlace::Queued => "messages queued for the user",
+            MessagePlace::QueuedForOthers => "messages queued for others",
+            MessagePlace::Stream => "messages in streams",
+            MessagePlace::Will => "wills",
+            MessagePlace::Delayed => "delayed messages",
+            MessagePlace::Retained => "retained messages",
+        };
+        format!("{label}: {count}")
+    });
+    // If the manifest remains, report it instead of its record.
+    let record = person.record.iter().filter(|_| inventory.objects.fates(session).1.is_empty());
+    let record = record.map(|record| format!("the client record (owner: {})", record.owner));
+    let cached = person.cached.keys().map(|source| format!("the cached identity from {source}"));
+    let sessions =
+        person.sessions.iter().map(|one| format!("the session {:?}", one.summary.client_id));
+    Ok(record.chain(cached).chain(sessions).chain(messages).collect())
+}
+
+/// The retry command, with explicit topics: they cannot be derived once the user is deleted.
+fn command(session: &Session, inventory: &Inventory) -> String {
+    let Inventory { cluster, request, .. } = inventory;
+    let mut line = format!("{} -c {cluster} forget --only-given-topics", session.command());
+    line.extend(request.topics.iter().map(|filter| format!(" --topic={}", quoted(filter))));
+    line.extend(request.audit_term_seconds.map(|term| format!(" --audit-term {term}s")));
+    format!("{line} -- {}", quoted(&request.username))
+}
+
+fn list(title: &str, lines: &[String]) -> String {
+    let title = lines.first().map(|_| format!("{title}:\n"));
+    title.into_iter().chain(lines.iter().map(|line| format!("  {}\n", printable(line)))).collect()
+}

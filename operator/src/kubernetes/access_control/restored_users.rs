@@ -1,0 +1,90 @@
+//! Tracks a restored cluster's users until their MqttUsers have claimed their credentials. IO.
+
+use std::sync::Arc;
+
+use operator_api::MqttUser;
+use operator_api::latest::MqttCluster;
+use operator_core::backup::IdentityImport;
+
+use super::super::backup::handover;
+use super::super::cluster::brokers::PreparedCluster;
+use super::super::scope::Scope;
+use super::credentials::{AllCredentials, Credentials};
+use super::statuses::Objects;
+
+/// A worker's view of a restore.
+#[derive(Default)]
+pub(super) struct Restored {
+    pub(super) handover: Option<Arc<IdentityImport>>,
+    /// The first policy must wait, because users would lack their credentials in it.
+    pub(super) is_held: bool,
+    /// The brokers have, or will get, a policy from a backup, and none has replaced it yet.
+    is_under_way: bool,
+}
+
+fn is_founded(cluster: &MqttCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| status.founded)
+}
+
+fn is_leaving(user: &MqttUser) -> bool {
+    user.metadata.deletion_timestamp.is_some()
+}
+
+impl Restored {
+    /// Reads the state of the restore from the caches. Returns whether the handover has changed.
+    pub(super) fn look(
+        &mut self,
+        scope: &Scope,
+        cluster: &MqttCluster,
+        prepared: &PreparedCluster,
+    ) -> bool {
+        let before = std::mem::replace(&mut self.handover, handover::for_users(scope, prepared));
+        let is_awaited = prepared.cluster.awaits_backup && !is_founded(cluster);
+        self.is_under_way |= is_awaited || self.is_unsettled();
+        before.as_ref().map(Arc::as_ptr) != self.handover.as_ref().map(Arc::as_ptr)
+    }
+
+    /// Whether the end of a restore has yet to be recorded.
+    pub(super) fn is_unsettled(&self) -> bool {
+        self.handover.as_ref().is_some_and(|handover| handover.restored_at.is_none())
+    }
+
+    /// Decides whether the compiled policy may replace the restored one.
+    pub(super) fn judge(&mut self, objects: &Objects, all: &AllCredentials) {
+        self.is_held = self.is_under_way && self.is_issuing(objects, all);
+    }
+
+    fn issued<'a>(&self, user: &MqttUser, all: &'a AllCredentials) -> Option<&'a Credentials> {
+        all.of(user).filter(|known| known.inputs.is_of(self.handover.as_deref()))
+    }
+
+    fn is_issuing(&self, objects: &Objects, all: &AllCredentials) -> bool {
+        objects.users.iter().any(|user| !is_leaving(user) && self.issued(user, all).is_none())
+    }
+
+    /// The brokers enforce the compiled policy. Users with their credentials leave the handover.
+    pub(super) async fn enforced(
+        &mut self,
+        scope: &Scope,
+        cluster: &MqttCluster,
+        prepared: &PreparedCluster,
+        objects: &Objects,
+        all: &AllCredentials,
+    ) {
+        self.is_under_way = self.is_held;
+        let Some(open) = &self.handover else { return };
+        if !is_founded(cluster) || self.is_issuing(objects, all) {
+            return;
+        }
+        let settled = {
+            let claimed = objects.users.iter().map(|user| &**user).filter(|user| {
+                is_leaving(user)
+                    || self.issued(user, all).is_some_and(|known| known.problem.is_none())
+            });
+            open.settled(&prepared.cluster, claimed, scope.now())
+        };
+        if let Some(settled) = settled {
+            handover::settle(scope, cluster, &prepared.cluster, &settled).await;
+        }
+    }
+}

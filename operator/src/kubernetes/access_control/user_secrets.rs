@@ -1,0 +1,279 @@
+//! Creates and renews each user's credentials Secret. IO.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use jiff::Timestamp;
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{Patch, PatchParams};
+use kube::runtime::reflector::ObjectRef;
+use kube::{Resource as _, ResourceExt};
+use operator_api::MqttUser;
+use operator_core::cluster::names::{
+    INSTANCE_LABEL, MANAGED_BY_LABEL, MANAGER, NAME_LABEL, WATCH_LABEL,
+};
+use operator_core::decode::is_dropped;
+use operator_core::policy::Problem;
+use operator_core::user::SecretData;
+use operator_core::user::lockout::{self, SecretChange};
+
+use super::super::apply::{APPLIED_ANNOTATION, apply, digest, ensure_controlled_by};
+use super::super::cluster::brokers::PreparedCluster;
+use super::super::cluster::data_of;
+use super::super::error::{Error, kubernetes};
+use super::super::events;
+use super::super::scope::Scope;
+use super::certificate_request::{Ordering, issuer_of, wake_at};
+use super::credentials::{Credentials, DueUser, own_secret};
+use super::finalizer;
+use super::revocations::KeyCheck;
+use crate::reconcile::credentials::{
+    IssueRequest, Issued, LOOK_AGAIN, existing, given_entry, kept, missing,
+};
+
+/// The number of users processed concurrently.
+const USERS_AT_ONCE: usize = 32;
+/// How soon a Secret that could not be written is tried again.
+const RETRY: Duration = Duration::from_secs(5);
+/// The poll interval for a missing referenced Secret: a minimum, and a share per waiting user. The
+/// watch does not see a Secret that is created without the label.
+const SEARCH_AFTER: Duration = Duration::from_secs(3);
+const SEARCH_AFTER_PER_USER: Duration = Duration::from_millis(200);
+/// Sentinel `resourceVersion`: the write fails if the object exists.
+const NO_VERSION: &str = "1";
+
+/// Brings the finalizers and Secrets of a batch of users up to date.
+pub(super) async fn issue_all(
+    scope: Arc<Scope>,
+    prepared: PreparedCluster,
+    mut batch: Vec<DueUser>,
+    check: Option<KeyCheck>,
+) -> Vec<(String, Credentials)> {
+    let (scope, prepared) = (&*scope, &prepared);
+    if let Some(check) = check {
+        let revoked = check.list(scope, &*prepared.admin).await;
+        batch.iter_mut().for_each(|due| due.revoked = Arc::clone(&revoked));
+    }
+    let waiting = batch.iter().filter(|due| due.lacks_given_secret()).count();
+    let pause = SEARCH_AFTER_PER_USER.saturating_mul(waiting.try_into().unwrap_or(u32::MAX));
+    let pause = pause.clamp(SEARCH_AFTER, LOOK_AGAIN);
+    let has_orders = batch.iter().any(|due| issuer_of(&due.user).is_some());
+    let locked_out = &parking_lot::Mutex::new(Vec::new());
+    let all: Vec<(String, Credentials)> = futures::stream::iter(batch)
+        .map(|due| async move {
+            let (is_held, mut made) =
+                tokio::join!(finalizer::add(scope, &due.user), issue(scope, prepared, &due));
+            if due.lacks_given_secret() {
+                made.renew_at = scope.now().checked_add(pause).ok();
+            }
+            if !is_held {
+                made.renew_at = retry_at(scope);
+            }
+            let (was_gone, before) = (due.inputs.own.is_none(), due.before.as_ref());
+            let look = SecretChange { was_gone, before, after: &made.credential };
+            if due.handover.is_none() && look.locks_out(&due.user, due.user.status.as_ref()) {
+                locked_out.lock().push(due.user.name_any());
+            }
+            (due.user.name_any(), made)
+        })
+        .buffer_unordered(USERS_AT_ONCE)
+        .collect()
+        .await;
+    let locked_out = std::mem::take(&mut *locked_out.lock());
+    if let Some(first) = locked_out.first() {
+        let note = lockout::warning(&locked_out);
+        events::credentials_replaced(scope, &prepared.cluster, first, &note).await;
+    }
+    if has_orders || waiting > 0 {
+        wake_at(scope, &prepared.cluster, all.iter().filter_map(|(_, made)| made.renew_at));
+    }
+    all
+}
+
+async fn issue(scope: &Scope, prepared: &PreparedCluster, due: &DueUser) -> Credentials {
+    let cached = scope.caches.own_secrets.get(&own_secret(&due.user));
+    let shown = cached.as_deref().map_or(Own::NotShown, Own::Live);
+    if let Ok(made) = issue_from(scope, prepared, due, shown).await {
+        return made;
+    }
+    let namespace = due.user.namespace().unwrap_or_default();
+    let found = match scope.api::<Secret>(&namespace).get_opt(&due.user.secret_name()).await {
+        Ok(found) => found,
+        Err(error) => {
+            return failed(scope, due, format!("its Secret can't be read: {error}"), None);
+        }
+    };
+    let own = found.as_ref().map_or(Own::NotThere, Own::Live);
+    issue_from(scope, prepared, due, own)
+        .await
+        .unwrap_or_else(|Unseen| failed(scope, due, "its Secret can't be written".to_owned(), None))
+}
+
+/// The observed state of a user's own Secret.
+#[derive(Clone, Copy)]
+enum Own<'a> {
+    /// The Secret exists.
+    Live(&'a Secret),
+    /// The cache shows none.
+    NotShown,
+    /// The API server has none.
+    NotThere,
+}
+
+/// The Secret exists but is not cached yet. Its password must not be replaced.
+struct Unseen;
+
+async fn issue_from(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+    due: &DueUser,
+    own: Own<'_>,
+) -> Result<Credentials, Unseen> {
+    let live = if let Own::Live(live) = own { Some(live) } else { None };
+    let user = &*due.user;
+    // Permission to create a Secret of this name must not allow choosing the user's password.
+    if let Some(live) = live
+        && let Err(error) = ensure_controlled_by(live, user.metadata.uid.as_deref().unwrap_or(""))
+    {
+        let known = kept(user, None, None);
+        return Ok(Credentials { credential: known, ..failed(scope, due, error.chain(), None) });
+    }
+    let existing = existing(user, live.map(data_of), due.handover.as_deref(), &due.revoked);
+    let request = IssueRequest {
+        user,
+        cluster_id: &prepared.cluster.cluster_id,
+        authority: &prepared.authority,
+        uri: &due.inputs.uri,
+        existing: existing.as_ref(),
+        revoked: &due.revoked,
+    };
+    let made = make(scope, prepared, &request, live).await;
+    let issued = match request.conclude(made, scope.now()) {
+        Ok(issued) => issued,
+        Err(problem) => {
+            let failed = failed(scope, due, String::new(), existing.as_ref());
+            let renew_at = scope.now().checked_add(LOOK_AGAIN).ok();
+            return Ok(Credentials { problem: Some(problem), renew_at, ..failed });
+        }
+    };
+    let secret = secret(user, &issued.data);
+    let mut inputs = due.inputs.clone();
+    let written = match own {
+        Own::Live(_) | Own::NotThere => apply(scope, &secret, live).await.map(drop),
+        Own::NotShown => create(scope, &secret).await.map(|version| inputs.own = version),
+    };
+    match written {
+        Ok(()) if matches!(own, Own::NotShown) && inputs.own.is_none() => return Err(Unseen),
+        Ok(()) => {}
+        Err(error) => return Ok(failed(scope, due, error.chain(), existing.as_ref())),
+    }
+    Ok(Credentials {
+        credential: issued.credential,
+        problem: issued.problem,
+        certificate: issued.certificate,
+        renew_at: issued.renew_at,
+        inputs,
+        generation: due.user.metadata.generation,
+        written_at: scope.now(),
+    })
+}
+
+async fn make(
+    scope: &Scope,
+    prepared: &PreparedCluster,
+    of: &IssueRequest<'_>,
+    live: Option<&Secret>,
+) -> Result<Issued, Problem> {
+    // A default in place of one of these would replace the user's credentials.
+    let metadata = &of.user.metadata;
+    if let Some(problem) = Problem::unreadable(metadata)
+        && ["spec.authentication", "spec.username"].iter().any(|it| is_dropped(metadata, it))
+    {
+        return Err(problem);
+    }
+    let (given, now) = (given(scope, of.user).await?, scope.now());
+    let Some(issuer) = issuer_of(of.user) else { return of.issue(given.as_deref(), now) };
+    let secret_uid = live.and_then(|live| live.metadata.uid.as_deref()).unwrap_or_default();
+    let ordering = Ordering { scope, cluster: &prepared.cluster, of: *of, issuer, secret_uid, now };
+    ordering.step(given.as_deref()).await
+}
+
+fn failed(
+    scope: &Scope,
+    due: &DueUser,
+    message: String,
+    existing: Option<&SecretData>,
+) -> Credentials {
+    Credentials {
+        credential: kept(&due.user, due.before.clone(), existing),
+        problem: Some(missing(message)),
+        certificate: None,
+        renew_at: retry_at(scope),
+        inputs: due.inputs.clone(),
+        generation: due.user.metadata.generation,
+        written_at: scope.now(),
+    }
+}
+
+fn retry_at(scope: &Scope) -> Option<Timestamp> {
+    scope.now().checked_add(RETRY).ok()
+}
+
+/// Creates a Secret in one request, by server-side apply like later updates. Returns its version,
+/// or `None` if the name exists, regardless of owner.
+async fn create(scope: &Scope, built: &Secret) -> Result<Option<String>, Error> {
+    let (namespace, name) = (built.namespace().unwrap_or_default(), built.name_any());
+    let mut body = serde_json::to_value(built).unwrap_or_default();
+    let digest = digest(&body);
+    body["metadata"]["annotations"][APPLIED_ANNOTATION] = digest.into();
+    body["metadata"]["resourceVersion"] = NO_VERSION.into();
+    let params = PatchParams::apply(MANAGER).force();
+    let api = scope.api::<Secret>(&namespace);
+    match api.patch_metadata(&name, &params, &Patch::Apply(&body)).await {
+        Ok(created) => {
+            scope.metrics.writes.with_label_values(&["Secret"]).inc();
+            Ok(created.metadata.resource_version)
+        }
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(None),
+        Err(error) => Err(kubernetes::<Secret>("apply", &namespace, &name)(error)),
+    }
+}
+
+/// The password or CSR in the Secret that the user references, if any.
+async fn given(scope: &Scope, user: &MqttUser) -> Result<Option<Vec<u8>>, Problem> {
+    let Some(reference) = user.given_secret() else { return Ok(None) };
+    let namespace = user.namespace().unwrap_or_default();
+    let at = ObjectRef::<Secret>::new(&reference.name).within(&namespace);
+    let Some(secret) = scope.caches.given_secrets.get(&at) else {
+        let found = scope.api::<Secret>(&namespace).get_metadata_opt(&reference.name).await;
+        let what = match found {
+            Ok(Some(_)) => "lacks a label that the operator requires: add",
+            Ok(None) | Err(_) => "does not exist: create it with the label",
+        };
+        return Err(missing(format!("the Secret {} {what} {WATCH_LABEL}=true", reference.name)));
+    };
+    given_entry(user, &reference.name, &data_of(&secret)).map(Some)
+}
+
+fn secret(user: &MqttUser, data: &SecretData) -> Secret {
+    let labels = [
+        (NAME_LABEL, "mqtt-user"),
+        (INSTANCE_LABEL, user.spec.cluster_ref.name.as_str()),
+        (MANAGED_BY_LABEL, MANAGER),
+    ];
+    Secret {
+        metadata: ObjectMeta {
+            name: Some(user.secret_name()),
+            namespace: user.namespace(),
+            labels: Some(labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into()),
+            owner_references: user.controller_owner_ref(&()).map(|owner| vec![owner]),
+            ..ObjectMeta::default()
+        },
+        type_: Some("Opaque".into()),
+        data: Some(data.iter().map(|(k, v)| (k.clone(), ByteString(v.clone()))).collect()),
+        ..Secret::default()
+    }
+}

@@ -1,0 +1,444 @@
+//! The worker that reconciles one cluster's users and ACLs. IO.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube::runtime::reflector::ObjectRef;
+use operator_api::latest::MqttCluster;
+use operator_core::access_control::{Driver, RetrySchedule};
+use operator_core::cluster::configuration::Placement;
+use operator_core::cluster::status::PolicyState;
+use operator_core::kinds::{DesiredRecords, Find};
+use operator_core::policy::{
+    InputFingerprints, Problem, ProblemReason, SourceChange, UserCredential, UserInput,
+};
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::Instant;
+
+use super::super::cluster::brokers::PreparedCluster;
+use super::super::cluster::given_secret;
+use super::super::scope::{ClusterKey, Scope};
+use super::Permits;
+use super::config_maps::ConfigMaps;
+use super::credentials::{AllCredentials, Credentials};
+use super::enforce::EnforceResult;
+use super::finalizer;
+use super::restored_users::Restored;
+use super::revocations::Revocations;
+use super::statuses::{Objects, Statuses};
+use super::user_secrets::issue_all;
+use crate::background::BackgroundTask;
+use crate::policy_sync::{PolicySync, now};
+use crate::reconcile::wasm_modules::Modules;
+
+/// How long changes are collected before they are compiled together.
+const DEBOUNCE: Duration = Duration::from_millis(30);
+/// The maximum debounce delay, when scanning all objects is slow.
+const DEBOUNCE_MAX: Duration = Duration::from_millis(500);
+/// The delay after a scan of all objects, as a multiple of its duration. Limits CPU use under
+/// continuous changes.
+const PAUSE_PER_EFFORT: u32 = 3;
+/// The broker poll interval while enforcement is pending.
+const RETRY: Duration = Duration::from_secs(1);
+/// The maximum backoff while waiting for the cluster controller to prepare the cluster.
+const UNPREPARED_RETRY: Duration = Duration::from_secs(30);
+/// The interval for checking that the brokers still enforce the policy.
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(15);
+/// The poll interval if the cluster has integrations, whose targets' health changes.
+const INTEGRATIONS_EVERY: Duration = Duration::from_secs(3);
+/// The delays between failed pushes. Any change is tried at once.
+const PUSH_RETRIES: RetrySchedule = RetrySchedule {
+    first: Duration::from_millis(500),
+    refused_max: Duration::from_mins(2),
+    transient_max: Duration::from_secs(5),
+    jitter: 0.25,
+};
+
+/// Reconciles one cluster's users and ACLs.
+///
+/// A reconcile only compiles the policy and pushes it to the brokers. API server writes (Secrets,
+/// finalizers, statuses) run in background batches, and each completed batch wakes the worker.
+pub(super) struct Worker {
+    pub(super) scope: Arc<Scope>,
+    pub(super) key: ClusterKey,
+    pub(super) wake: Arc<Notify>,
+    pub(super) permits: Permits,
+    credentials: AllCredentials,
+    config_maps: ConfigMaps,
+    modules: Modules,
+    pub(super) restored: Restored,
+    pub(super) revocations: Revocations,
+    /// Finalizers and Secrets that are being written.
+    issuing: BackgroundTask<Vec<(String, Credentials)>>,
+    pub(super) driver: Driver,
+    /// The objects that the driver's policy was compiled from.
+    sources: InputFingerprints,
+    pub(super) sync: PolicySync,
+    /// `None` while they are being written.
+    statuses: Option<Statuses>,
+    reporting: BackgroundTask<Statuses>,
+    /// How long the last reconcile took to scan all objects.
+    effort: Duration,
+}
+
+/// The result of a reconcile.
+enum Outcome {
+    /// Requeue after this delay, or sooner on a change.
+    Again(Duration),
+    /// The cluster is missing or not prepared. Requeue with backoff.
+    Unprepared,
+    /// The cluster does not exist, and no object references it.
+    Over,
+}
+
+/// Whether any object references the cluster.
+pub(super) fn has_work(scope: &Scope, key: &ClusterKey) -> bool {
+    let objects = objects(scope, key);
+    !objects.users.is_empty()
+        || !objects.acls.is_empty()
+        || !objects.integrations().is_empty()
+        || cluster_of(scope, key).is_some()
+}
+
+fn cluster_of(scope: &Scope, key: &ClusterKey) -> Option<Arc<MqttCluster>> {
+    scope
+        .caches
+        .clusters
+        .get(&ObjectRef::new(&key.name).within(&key.namespace))
+        .filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
+        .map(|cluster| scope.complete(&cluster).unwrap_or(cluster))
+}
+
+/// The objects that reference a cluster, with ACLs sorted by name. Users are unsorted: their order
+/// is irrelevant, and sorting them would dominate the reconcile.
+pub(crate) fn objects(scope: &Scope, key: &ClusterKey) -> Objects {
+    let is_here = |namespace: &Option<String>| namespace.as_ref() == Some(&key.namespace);
+    let users = scope.caches.users.state_filter(|user| {
+        user.spec.cluster_ref.name == key.name && is_here(&user.metadata.namespace)
+    });
+    let mut acls = scope.caches.acls.state_filter(|acl| {
+        acl.spec.cluster_ref.name == key.name && is_here(&acl.metadata.namespace)
+    });
+    acls.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
+    let (integrations, unlisted) = scope.caches.integrations.of(key).unzip();
+    Objects { users, acls, integrations, unlisted: unlisted.unwrap_or_default() }
+}
+
+impl Worker {
+    pub(super) fn new(
+        scope: Arc<Scope>,
+        key: ClusterKey,
+        wake: Arc<Notify>,
+        permits: Permits,
+    ) -> Self {
+        Self {
+            scope,
+            key,
+            modules: Modules::new(Arc::clone(&wake)),
+            wake,
+            permits,
+            credentials: AllCredentials::default(),
+            config_maps: ConfigMaps::default(),
+            restored: Restored::default(),
+            revocations: Revocations::default(),
+            issuing: BackgroundTask::default(),
+            driver: Driver::new(PUSH_RETRIES),
+            sources: InputFingerprints::default(),
+            sync: PolicySync::default(),
+            statuses: None,
+            reporting: BackgroundTask::default(),
+            effort: Duration::ZERO,
+        }
+    }
+
+    /// Runs until the cluster and all objects that reference it are deleted.
+    pub(super) async fn run(mut self) {
+        let mut pause = None;
+        let failures = format!("access control of {}", self.key);
+        loop {
+            let idle_since = Instant::now();
+            let is_woken = match pause {
+                None => {
+                    self.wake.notified().await;
+                    true
+                }
+                Some(pause) => tokio::time::timeout(pause, self.wake.notified()).await.is_ok(),
+            };
+            if is_woken {
+                // The cause of a failure may be gone now.
+                self.driver.retry_now();
+                self.scope.backoff.succeeded(&failures);
+                // Waiting for a batch counts towards the delay, so the next starts at once.
+                let rest = (self.effort * PAUSE_PER_EFFORT).min(DEBOUNCE_MAX);
+                tokio::time::sleep(rest.saturating_sub(idle_since.elapsed()).max(DEBOUNCE)).await;
+            }
+            let started = Instant::now();
+            let outcome = self.pass().await;
+            let took = started.elapsed().as_secs_f64();
+            self.scope.metrics.reconcile_seconds.with_label_values(&["rights"]).observe(took);
+            if !matches!(outcome, Outcome::Unprepared) {
+                self.scope.backoff.succeeded(&failures);
+            }
+            pause = Some(match outcome {
+                Outcome::Again(pause) => pause,
+                Outcome::Unprepared => self.scope.backoff.next_within(&failures, UNPREPARED_RETRY),
+                Outcome::Over => return self.scope.rights.forget(&self.key),
+            });
+        }
+    }
+
+    async fn pass(&mut self) -> Outcome {
+        let started = Instant::now();
+        let objects = objects(&self.scope, &self.key);
+        let Some(cluster) = cluster_of(&self.scope, &self.key) else {
+            return self.without_cluster(objects).await;
+        };
+        let Some(prepared) = self.scope.brokers.get(&self.key) else {
+            self.not_prepared(&cluster, &objects).await;
+            return Outcome::Unprepared;
+        };
+        let is_news = self.issuing.ended().is_some_and(|made| self.credentials.note(made));
+        let is_handed_over = self.restored.look(&self.scope, &cluster, &prepared);
+        self.integrate(&cluster, &prepared, &objects).await;
+        self.driver.declare_revoked(&cluster);
+        // The revision depends on the feature level, which a restarted operator learns from the brokers.
+        let is_founded = cluster.status.as_ref().is_some_and(|status| status.founded);
+        let is_provisional = is_founded && self.driver.compiled().is_none();
+        if self.driver.compiled().is_none() {
+            let _permit = self.permit().await;
+            self.credentials.adopt(&self.scope, &objects.users);
+        }
+        // First, so that the API server has work during the compilation.
+        self.issue(&prepared, &objects);
+        self.compile(&prepared, &objects, is_news || is_handed_over).await;
+        self.restored.judge(&objects, &self.credentials);
+        if !is_provisional {
+            self.tell_cluster(&objects);
+        }
+        let looked = started.elapsed();
+        let reached = self.enforce(&prepared).await;
+        if reached == EnforceResult::Enforced {
+            self.restored
+                .enforced(&self.scope, &cluster, &prepared, &objects, &self.credentials)
+                .await;
+        }
+        if !self.driver.must_compile(&prepared.cluster) {
+            self.tell_cluster(&objects);
+        }
+        let started = Instant::now();
+        self.tend_revocations(&cluster, &prepared, &objects);
+        self.keep_revocations(&prepared);
+        self.report(&cluster, &prepared, &objects, reached);
+        self.effort = looked + started.elapsed();
+        Outcome::Again(match reached {
+            EnforceResult::Enforced if self.restored.is_unsettled() => RETRY,
+            EnforceResult::Enforced if objects.integrations().is_empty() => CHECK_EVERY,
+            EnforceResult::Enforced => INTEGRATIONS_EVERY,
+            EnforceResult::OnItsWay | EnforceResult::Interrupted => RETRY,
+            EnforceResult::NotPushed => self.driver.retry_in(now()),
+        })
+    }
+
+    /// Acquires a permit for CPU- or broker-intensive work. Do not hold it while waiting for
+    /// brokers or the API server.
+    pub(super) async fn permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.permits.passes).acquire_owned().await.ok()
+    }
+
+    /// Handles a missing cluster: finalises deleted users, updates the other objects' statuses, and
+    /// waits for a change.
+    async fn without_cluster(&mut self, mut objects: Objects) -> Outcome {
+        self.let_go(&objects).await;
+        objects.users.retain(|user| user.metadata.deletion_timestamp.is_none());
+        self.refuse(None, &objects, &Problem::unknown_cluster(&self.key.name)).await;
+        // Check again: a worker that exits while objects remain would be restarted.
+        if has_work(&self.scope, &self.key) {
+            return Outcome::Unprepared;
+        }
+        Outcome::Over
+    }
+
+    /// Handles an invalid or unprepared cluster: finalises deleted users and updates statuses.
+    async fn not_prepared(&mut self, cluster: &Arc<MqttCluster>, objects: &Objects) {
+        let status = cluster.status.as_ref();
+        if status.is_none_or(|status| !status.founded) {
+            self.let_go(objects).await;
+        }
+        let ready = status
+            .filter(|status| status.observed_generation == cluster.metadata.generation)
+            .and_then(|status| status.conditions.iter().find(|c| c.type_ == "Ready"));
+        let Some(ready) = ready.filter(|ready| ready.status == "False") else { return };
+        let message = format!("MqttCluster {} is not ready: {}", self.key.name, ready.message);
+        let problem = Problem { reason: ProblemReason::UnknownCluster, message };
+        self.refuse(Some(cluster), objects, &problem).await;
+    }
+
+    /// Finalises all deleted users, because no broker can have them.
+    async fn let_go(&self, objects: &Objects) {
+        let _permit = self.permits.writes.acquire().await;
+        finalizer::remove(&self.scope, finalizer::leaving(&objects.users)).await;
+    }
+
+    /// Reports on all objects that they cannot be reconciled, with the reason.
+    async fn refuse(
+        &mut self,
+        cluster: Option<&Arc<MqttCluster>>,
+        objects: &Objects,
+        problem: &Problem,
+    ) {
+        let written = self.reporting.end().await;
+        let statuses = self.statuses.get_or_insert_with(|| written.unwrap_or_default());
+        loop {
+            let changes = statuses.refusals(objects, problem, self.scope.now());
+            if changes.is_empty() {
+                return;
+            }
+            let count = changes.len();
+            let _permit = self.permits.writes.acquire().await;
+            if statuses.write(&self.scope, cluster.map(|cluster| &**cluster), changes).await < count
+            {
+                return;
+            }
+        }
+    }
+
+    /// Starts reconciling the credentials of the next batch of users.
+    fn issue(&mut self, prepared: &PreparedCluster, objects: &Objects) {
+        if !self.issuing.is_free() {
+            return;
+        }
+        let handover = self.restored.handover.as_ref();
+        // No batch is running, so no certificate can escape this check.
+        let (revoked, is_news) = self.revocations.take_list();
+        if is_news {
+            self.credentials.expire_revoked(&revoked);
+            self.revocations.owe_keys(&self.scope, &objects.users, &revoked);
+        }
+        let batch =
+            self.credentials.next_batch(&self.scope, prepared, &objects.users, handover, &revoked);
+        if !batch.is_empty() {
+            let check = self.key_check(prepared, &batch);
+            let work = issue_all(Arc::clone(&self.scope), prepared.clone(), batch, check);
+            self.issuing.begin(&self.permits.writes, &self.wake, work);
+        }
+    }
+
+    /// Compiles the policy into records. New users wait for their credentials, but changes that may
+    /// revoke a permission never wait.
+    async fn compile(&mut self, prepared: &PreparedCluster, objects: &Objects, is_news: bool) {
+        let settings = &prepared.cluster.policy;
+        let staying = || {
+            let users = objects.users.iter().map(|user| &**user);
+            users.filter(|user| user.metadata.deletion_timestamp.is_none())
+        };
+        let acls = || objects.acls.iter().map(|acl| &**acl);
+        let sources = InputFingerprints::new(staying(), acls(), settings);
+        let is_edit = self.sources.change_to(&sources) == SourceChange::Edit;
+        if !is_news && !is_edit && !self.driver.must_compile(&prepared.cluster) {
+            return;
+        }
+        let _permit = self.permit().await;
+        let users = staying().filter_map(|user| {
+            // Restored brokers may know a new user already. Without a record its sessions would end.
+            let restored = prepared.cluster.awaits_backup.then_some(UserCredential::Missing);
+            let credential = self.credentials.in_policy(user).or(restored)?.since_creation_of(user);
+            Some(UserInput { user, credential })
+        });
+        let mut users: Vec<UserInput<'_>> = users.collect();
+        self.sources =
+            InputFingerprints::new(users.iter().map(|input| input.user), acls(), settings);
+        let present = users.iter().map(|input| input.user);
+        let stand_ins =
+            self.restored.handover.as_ref().map(|open| open.stand_ins(&prepared.cluster, present));
+        users.extend(
+            stand_ins
+                .iter()
+                .flatten()
+                .map(|user| UserInput { user, credential: UserCredential::Missing }),
+        );
+        self.driver.compile(&prepared.cluster, users, acls().collect());
+    }
+
+    /// Compiles the declared objects, once they are known.
+    async fn integrate(
+        &mut self,
+        object: &MqttCluster,
+        prepared: &PreparedCluster,
+        objects: &Objects,
+    ) {
+        let Some(integrations) = &objects.integrations else { return };
+        let api = self.scope.api(&self.key.namespace);
+        self.config_maps.follow(api, integrations, &self.wake).await;
+        let secret = |name: &str| given_secret(&self.scope, &self.key, name);
+        let config_map = |name: &str| self.config_maps.get(name);
+        let folder = Path::new(Placement::KUBERNETES_FOLDER);
+        let mut wanted = self.modules.follow(self.driver.stock(), |module| {
+            let find = Find { secret: &secret, config_map: &config_map, module };
+            DesiredRecords::of(&prepared.cluster, integrations, folder, find)
+        });
+        wanted.await_restored(&prepared.cluster, object, self.scope.now());
+        wanted.keep_unlisted(&objects.unlisted);
+        self.driver.integrate(wanted);
+    }
+
+    /// Publishes the policy state for the cluster's status.
+    fn tell_cluster(&self, objects: &Objects) {
+        let Some(compiled) = self.driver.compiled() else { return };
+        let own = compiled.problems.first().map(|problem| problem.message.clone());
+        let state = PolicyState {
+            wanted_revision: Some(compiled.revision().to_string()),
+            users: objects.users.len(),
+            rules: objects.acls.iter().map(|acl| acl.spec.rules.len()).sum(),
+            problem: self.driver.failure().map(|failure| failure.detail.clone()).or(own),
+        };
+        self.scope.rights.set_policy_state(&self.key, state);
+        self.scope.rights.set_copies(&self.key, self.driver.copies());
+    }
+
+    /// Starts writing statuses, and finalising deleted users that no broker has any more.
+    fn report(
+        &mut self,
+        cluster: &Arc<MqttCluster>,
+        prepared: &PreparedCluster,
+        objects: &Objects,
+        reached: EnforceResult,
+    ) {
+        if let Some(statuses) = self.reporting.ended() {
+            self.statuses = Some(statuses);
+        }
+        if !self.reporting.is_free() {
+            return;
+        }
+        let Some(mut report) = self.driver.report(self.scope.now()) else { return };
+        if reached == EnforceResult::Interrupted && !self.driver.is_overdue(now()) {
+            report.skip_waiting();
+        }
+        // A cluster that was never bootstrapped has no user records.
+        let founded = cluster.status.as_ref().is_some_and(|status| status.founded);
+        let mut leaving = finalizer::leaving(&objects.users);
+        leaving.retain(|user| !founded || report.is_forgotten(&user.username()));
+        leaving.truncate(finalizer::BATCH);
+        let mut statuses = self.statuses.take().unwrap_or_default();
+        let changes = statuses.changes(objects, &self.credentials, &report);
+        if changes.is_empty() && leaving.is_empty() {
+            self.statuses = Some(statuses);
+            return;
+        }
+        let (scope, cluster) = (Arc::clone(&self.scope), Arc::clone(cluster));
+        let revoker = self.revoker(prepared);
+        self.reporting.begin(&self.permits.writes, &self.wake, async move {
+            let is_revoked = match revoker {
+                Some(revoker) => revoker.revoke(&scope, &mut leaving).await,
+                None => true,
+            };
+            finalizer::remove(&scope, leaving).await;
+            statuses.write(&scope, Some(&cluster), changes).await;
+            if !is_revoked {
+                // The end of this work starts the next attempt.
+                tokio::time::sleep(RETRY).await;
+            }
+            statuses
+        });
+    }
+}

@@ -1,0 +1,45 @@
+//! Finds volume and pod problems that block `Ready` and that the planners do not handle. IO: lists
+//! Events, but only while a pod is missing.
+
+use k8s_openapi::api::core::v1::Event;
+use kube::api::ListParams;
+use kube::runtime::reflector::ObjectRef;
+use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::workload_faults::{of_missing_pods, of_volumes};
+use operator_core::condition::Finding;
+use operator_core::rollout::Observed;
+
+use super::super::error::told;
+use super::super::scope::{ClusterKey, Scope};
+use super::volumes;
+
+/// `Ready` with the cause, if there is one.
+pub(super) async fn find(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+    brokers: &[Observed],
+) -> Option<Finding> {
+    let known = volumes::known(scope, cluster, brokers);
+    match of_volumes(cluster, &known, &volumes::claims(scope, key)) {
+        None => refused_pod(scope, cluster, brokers).await,
+        found => found,
+    }
+}
+
+async fn refused_pod(
+    scope: &Scope,
+    cluster: &ValidatedCluster,
+    brokers: &[Observed],
+) -> Option<Finding> {
+    let missing = brokers.iter().filter(|broker| broker.instance.is_none());
+    let missing: Vec<&str> = missing.map(|broker| broker.name.as_str()).collect();
+    missing.first()?;
+    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    let uid = scope.caches.stateful_sets.get(&at)?.metadata.uid.clone()?;
+    let params = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
+    let events = scope.api::<Event>(&cluster.namespace).list(&params).await.inspect_err(|error| {
+        tracing::debug!(error = told(error), "cannot read the StatefulSet's Events");
+    });
+    of_missing_pods(&missing, &events.ok()?.items)
+}

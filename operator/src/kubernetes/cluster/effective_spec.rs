@@ -1,0 +1,78 @@
+//! Selects the effective spec: the latest if it is valid, otherwise the last accepted one. IO:
+//! reads caches only.
+
+use std::sync::Arc;
+
+use operator_api::latest::MqttCluster;
+use operator_core::cluster::{ClusterFacts, Problem, ValidatedCluster};
+use operator_core::cluster::{accepted_spec, validate};
+use operator_core::rollout::{History, OtherClusters};
+
+use super::super::rollout_limiter;
+use super::super::scope::{ClusterKey, Scope};
+use super::{backend, lookup};
+
+/// The effective spec.
+pub(super) struct EffectiveSpec {
+    /// The cluster as validated from this spec.
+    pub(super) cluster: Arc<ValidatedCluster>,
+    /// The spec in its stored form.
+    pub(super) record: String,
+    /// Why the latest spec was rejected; empty if it is in effect.
+    pub(super) problems: Vec<Problem>,
+}
+
+/// Determines the effective spec.
+///
+/// # Errors
+/// The problems of the latest spec, if no spec was accepted before.
+pub(super) fn find(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &MqttCluster,
+    cluster_id: String,
+) -> Result<EffectiveSpec, Vec<Problem>> {
+    let facts = lookup::facts(scope, cluster, cluster_id);
+    let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
+    let newest = validate(cluster, &facts).and_then(|validated| {
+        backend::begin(scope, key, cluster, &validated).check_secrets()?;
+        Ok(validated)
+    });
+    scope.settings.fleet.with(key, uid, |history, others| {
+        let newest = newest.and_then(|validated| {
+            history.check(cluster).map_err(|problem| vec![problem])?;
+            history.accept(&cluster.spec);
+            with_release(cluster, validated, &facts, history, others)
+        });
+        newest.or_else(|problems| {
+            let kept = rollout_limiter::config_map(&scope.caches, key);
+            // An external CA Secret that has since been deleted is reported with the certificates.
+            let facts = ClusterFacts { has_authority_secret: true, ..facts };
+            let in_force = kept.and_then(|kept| {
+                let kept = accepted_spec::recall(cluster, &kept)?;
+                with_release(&kept, validate(&kept, &facts).ok()?, &facts, history, others).ok()
+            });
+            match in_force {
+                Some(in_force) => Ok(EffectiveSpec { problems, ..in_force }),
+                None => Err(problems),
+            }
+        })
+    })
+}
+
+/// Activates an accepted spec, with the previous release if its own failed in any cluster.
+fn with_release(
+    cluster: &MqttCluster,
+    mut validated: ValidatedCluster,
+    facts: &ClusterFacts,
+    history: &History,
+    others: &OtherClusters<'_>,
+) -> Result<EffectiveSpec, Vec<Problem>> {
+    let withheld = others.withhold(history, &cluster.spec);
+    if history.is_reverted() || withheld.is_some() {
+        validated = validate(&history.with_proven(cluster), facts)?;
+    }
+    let problems = withheld.into_iter().chain(validated.hold_back(history)).collect();
+    let record = accepted_spec::record(cluster, history);
+    Ok(EffectiveSpec { cluster: Arc::new(validated), record, problems })
+}

@@ -1,0 +1,130 @@
+//! Looks up the objects that a cluster references in the caches. IO: reads only.
+
+use jiff::Timestamp;
+use kube::ResourceExt;
+use kube::runtime::reflector::ObjectRef;
+use operator_api::latest::MqttCluster;
+use operator_core::cert_manager::cluster::given_authority_secret;
+use operator_core::cluster::volumes::brokers_of;
+use operator_core::cluster::{ClusterFacts, Platform, ValidatedCluster};
+use operator_core::expiry::Forecast;
+use operator_core::membership::brokers_now;
+use operator_core::rollout::Observed;
+use operator_pki::SecretData;
+
+use super::super::scope::{ClusterKey, Scope};
+use super::super::{access_control, rollout_limiter};
+use super::{data_of, volumes};
+use crate::reconcile::expiry::CertificateSources;
+
+/// Collects the cluster's inputs other than its spec.
+pub(super) fn facts(scope: &Scope, cluster: &MqttCluster, cluster_id: String) -> ClusterFacts {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let secret = given_authority_secret(cluster);
+    // Volumes older than the object contain a Raft group that an earlier cluster bootstrapped.
+    let takes_up =
+        ClusterKey::of(cluster).zip(cluster.creation_timestamp()).is_some_and(|(key, made)| {
+            volumes::claims_of(scope, &key, &cluster_id).iter().any(|claim| claim.created < made.0)
+        });
+    ClusterFacts {
+        cluster_id,
+        platform: Platform::Kubernetes {
+            operator_namespace: scope.settings.operator_namespace.clone(),
+            assigns_users: scope.settings.assigns_users,
+        },
+        cluster_domain: scope.settings.cluster_domain.clone(),
+        is_founded: takes_up || cluster.status.as_ref().is_some_and(|status| status.founded),
+        has_authority_secret: secret.is_some_and(|name| {
+            scope.caches.given_secrets.get(&ObjectRef::new(&name).within(&namespace)).is_some()
+        }),
+    }
+}
+
+/// The entries of a user-provided Secret that has the operator's watch label.
+pub(crate) fn given_secret(scope: &Scope, key: &ClusterKey, name: &str) -> Option<SecretData> {
+    let secret = scope.caches.given_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
+    Some(data_of(&secret))
+}
+
+/// How close the cluster's certificates are to expiry.
+pub(super) fn outlook(
+    scope: &Scope,
+    key: &ClusterKey,
+    object: &MqttCluster,
+    cluster: &ValidatedCluster,
+    now: Timestamp,
+) -> Forecast {
+    let own = |name: &str| {
+        let secret = scope.caches.own_secrets.get(&ObjectRef::new(name).within(&key.namespace))?;
+        Some(data_of(&secret))
+    };
+    let texts =
+        rollout_limiter::config_map(&scope.caches, key).and_then(|found| found.data.clone());
+    let users = scope.caches.users.state_filter(|user| {
+        user.spec.authentication.x509.is_some()
+            && user.spec.cluster_ref.name == key.name
+            && user.metadata.namespace.as_ref() == Some(&key.namespace)
+    });
+    let crl = access_control::published_crl(scope, object);
+    let holders = CertificateSources {
+        own: &own,
+        given: &|name| given_secret(scope, key, name),
+        config_map: texts.into_iter().flatten().map(|(key, text)| (key, text.into())).collect(),
+        users: users.iter().map(|user| (&**user, user.status.as_ref())).collect(),
+        crl: crl.iter().flat_map(|part| &part.data).flat_map(|data| data.values()).collect(),
+    };
+    holders.outlook(cluster, now)
+}
+
+/// The volume size in the existing StatefulSet.
+pub(super) fn volume_size(scope: &Scope, cluster: &ValidatedCluster) -> Option<String> {
+    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    let stateful_set = scope.caches.stateful_sets.get(&at)?;
+    let claims = stateful_set.spec.as_ref()?.volume_claim_templates.as_ref()?;
+    let requests = claims.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
+    Some(requests.get("storage")?.0.clone())
+}
+
+/// Whether the brokers get default requests.
+pub(super) fn has_default_requests(scope: &Scope, cluster: &ValidatedCluster) -> bool {
+    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    let first = ObjectRef::new(&cluster.names.broker(0)).within(&cluster.namespace);
+    operator_core::cluster::build::has_default_requests(
+        scope.caches.stateful_sets.get(&at).as_deref(),
+        scope.caches.pods.get(&first).as_deref(),
+    )
+}
+
+/// When the cluster's StatefulSet was created; `None` if it does not exist yet.
+pub(super) fn set_created(scope: &Scope, cluster: &ValidatedCluster) -> Option<Timestamp> {
+    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    let set = scope.caches.stateful_sets.get(&at)?;
+    let is_own = set.owner_references().iter().any(|owner| owner.uid == cluster.uid);
+    set.metadata.creation_timestamp.as_ref().filter(|_| is_own).map(|created| created.0)
+}
+
+/// The current number of brokers, regardless of the spec: the StatefulSet's replicas or, before it
+/// exists, the brokers that have volumes of this cluster.
+pub(super) fn running(scope: &Scope, key: &ClusterKey, cluster: &ValidatedCluster) -> u16 {
+    let at = ObjectRef::new(&cluster.names.stateful_set()).within(&cluster.namespace);
+    match scope.caches.stateful_sets.get(&at) {
+        Some(set) => {
+            let replicas = set.spec.as_ref().and_then(|spec| spec.replicas);
+            replicas.and_then(|replicas| u16::try_from(replicas).ok()).unwrap_or(0)
+        }
+        None => brokers_of(&volumes::claims(scope, key), &cluster.cluster_id),
+    }
+}
+
+/// The desired number of brokers for this reconcile.
+pub(super) fn replicas(
+    scope: &Scope,
+    key: &ClusterKey,
+    cluster: &ValidatedCluster,
+    is_founded: bool,
+    brokers: &[Observed],
+) -> u16 {
+    let running = running(scope, key, cluster);
+    let statuses = brokers.iter().filter_map(|broker| broker.status.as_ref().ok());
+    brokers_now(cluster, running, is_founded, statuses)
+}

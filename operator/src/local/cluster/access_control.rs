@@ -1,0 +1,248 @@
+//! Runs the access policy driver in local mode, with objects from the manifests, and credentials
+//! and statuses in the state directory. IO.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker_policy::Record;
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use operator_api::{MqttAcl, MqttUser};
+use operator_core::access_control::{Driver, Obstacle, Report, RetrySchedule, SyncState};
+use operator_core::cluster::ValidatedCluster;
+use operator_core::cluster::status::PolicyState;
+use operator_core::kinds::DesiredRecords;
+use operator_core::policy::{UserCredential, UserInput};
+
+use super::super::manifest::{Identity, Kind};
+use super::super::store::Store;
+use super::brokers::Brokers;
+use super::credentials::AllCredentials;
+use super::desired_state::{Desired, Statuses};
+use crate::broker_admin::BrokerAdmin;
+use crate::policy_sync::{self, PolicySync, Pushed};
+
+/// Backoff for failed pushes. An edit is pushed immediately.
+const PUSH_RETRIES: RetrySchedule = RetrySchedule {
+    first: Duration::from_millis(200),
+    refused_max: Duration::from_millis(25_600),
+    transient_max: Duration::from_millis(1_600),
+    jitter: 0.0,
+};
+
+/// The access policy state of one cluster.
+#[derive(Debug)]
+pub(super) struct AccessControl {
+    pub(super) credentials: AllCredentials,
+    driver: Driver,
+    sync: PolicySync,
+    /// Incremented by every compilation.
+    compilations: u64,
+    /// Users and rules that were compiled.
+    counts: (usize, usize),
+    written_for: Option<Written>,
+    /// The user objects as last written.
+    written: HashMap<String, Arc<MqttUser>>,
+}
+
+/// The state that the statuses were last written from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Written {
+    compilations: u64,
+    is_enforced: bool,
+    obstacle: Obstacle,
+}
+
+impl AccessControl {
+    pub(super) fn new() -> Self {
+        Self {
+            credentials: AllCredentials::default(),
+            driver: Driver::new(PUSH_RETRIES),
+            sync: PolicySync::default(),
+            compilations: 0,
+            counts: (0, 0),
+            written_for: None,
+            written: HashMap::new(),
+        }
+    }
+
+    pub(super) fn driver(&self) -> &Driver {
+        &self.driver
+    }
+
+    /// Recompiles users and ACLs.
+    pub(super) fn compile(&mut self, cluster: &ValidatedCluster, desired: &Desired) {
+        self.driver.declare_revoked(&desired.cluster);
+        let present = || desired.users.iter().map(|user| &**user);
+        let stand_ins =
+            self.credentials.handover.as_ref().map(|open| open.stand_ins(cluster, present()));
+        let users = present().chain(stand_ins.iter().flatten()).map(|user| {
+            let known = self.credentials.get(&user.name_any());
+            let credential =
+                known.map_or(UserCredential::Missing, |known| known.credential.clone());
+            UserInput { user, credential }
+        });
+        let acls = desired.acls.iter().map(|acl| &**acl);
+        self.driver.compile(cluster, users.collect(), acls.collect());
+        self.note_policy();
+    }
+
+    /// Compiles the sinks, MqttRules and bridges.
+    pub(super) fn integrate(&mut self, wanted: DesiredRecords) {
+        self.driver.integrate(wanted);
+    }
+
+    /// Records that the desired policy has changed.
+    fn note_policy(&mut self) {
+        self.driver.mark_behind(policy_sync::now());
+        self.compilations += 1;
+        let records =
+            self.driver.compiled().into_iter().flat_map(|policy| policy.records.records());
+        self.counts = records.fold((0, 0), |(users, rules), record| match &**record {
+            Record::Client(_) => (users + 1, rules),
+            Record::Role(role) => (users, rules + role.acls.len()),
+            Record::Group(_) | Record::Settings(_) | Record::Other(_) => (users, rules),
+        });
+    }
+
+    /// The number of compilations so far.
+    pub(super) fn compilations(&self) -> u64 {
+        self.compilations
+    }
+
+    /// Sends the records that were missing at the leader's last response.
+    pub(super) async fn push(
+        &mut self,
+        cluster: &ValidatedCluster,
+        desired: &Desired,
+        admin: &dyn BrokerAdmin,
+        brokers: &Brokers,
+    ) -> Pushed {
+        let survey = brokers.survey();
+        // Without a CA nothing was compiled, and the brokers keep their policy.
+        if self.driver.learn_level(&survey) && self.driver.compiled().is_some() {
+            self.compile(cluster, desired);
+        }
+        let (endpoints, wanted) = (brokers.endpoints(), self.driver.revision());
+        self.sync.tend_owners(&mut self.driver, admin, &endpoints, &survey).await;
+        let mut pushed = None;
+        if brokers.leader().is_some() && survey.applied() != self.driver.revision() {
+            pushed = self.sync.push_due(&mut self.driver, admin, &endpoints, &survey).await;
+        }
+        if self.driver.revision() != wanted {
+            self.note_policy();
+        }
+        pushed.unwrap_or_default()
+    }
+
+    /// Records the brokers' statuses. Returns whether every serving broker enforces the policy.
+    pub(super) fn observe(&mut self, brokers: &Brokers) -> bool {
+        let now = policy_sync::now();
+        let standing = self.driver.observe(&brokers.survey(), now);
+        // Brokers that never answer must make the statuses overdue, too.
+        if standing == SyncState::Unknown && self.driver.compiled().is_some() {
+            self.driver.mark_behind(now);
+        }
+        matches!(standing, SyncState::Enforced { .. })
+    }
+
+    /// The policy's part of the cluster's status.
+    pub(super) fn state(&self) -> PolicyState {
+        let own = self.driver.compiled().and_then(|compiled| compiled.problems.first());
+        let failure = self.driver.failure().map(|failure| failure.detail.clone());
+        PolicyState {
+            wanted_revision: self.driver.revision().map(|revision| revision.to_string()),
+            users: self.counts.0,
+            rules: self.counts.1,
+            problem: failure.or_else(|| own.map(ToString::to_string)),
+        }
+    }
+
+    /// Forces a status comparison even if no object has changed.
+    pub(super) fn forget_written(&mut self) {
+        self.written_for = None;
+    }
+
+    /// Writes the statuses that differ, once a change is enforced or overdue.
+    pub(super) fn write_statuses(
+        &mut self,
+        store: &Store,
+        desired: &Desired,
+        is_enforced: bool,
+        statuses: &mut Statuses,
+        now: Timestamp,
+    ) {
+        let obstacle = self.driver.obstacle();
+        let written = Written { compilations: self.compilations, is_enforced, obstacle };
+        let is_due = is_enforced || self.driver.is_overdue(policy_sync::now());
+        if !is_due || self.written_for.as_ref() == Some(&written) {
+            return;
+        }
+        let Some(report) = self.driver.report(now) else { return };
+        let writer = Writer { store, report };
+        let before = std::mem::take(&mut self.written);
+        for user in &desired.users {
+            let name = user.name_any();
+            let is_same = before.get(&name).is_some_and(|before| Arc::ptr_eq(before, user));
+            writer.user(user, is_same, &self.credentials, statuses);
+            self.written.insert(name, Arc::clone(user));
+        }
+        for acl in &desired.acls {
+            writer.acl(acl, statuses);
+        }
+        self.written_for = Some(written);
+    }
+}
+
+struct Writer<'a> {
+    store: &'a Store,
+    report: Report<'a>,
+}
+
+impl Writer<'_> {
+    /// Writes a user and its status if either changed. `is_same` means the object is unchanged.
+    fn user(
+        &self,
+        user: &Arc<MqttUser>,
+        is_same: bool,
+        credentials: &AllCredentials,
+        statuses: &mut Statuses,
+    ) {
+        let name = user.name_any();
+        let Some(known) = credentials.get(&name) else { return };
+        let before = statuses.users.get(&name);
+        let changed =
+            self.report.user(user, before, known.problem.as_ref(), known.certificate.as_ref());
+        if changed.is_none() && is_same {
+            return;
+        }
+        let Some(status) = changed.or_else(|| before.cloned()) else { return };
+        let mut object = MqttUser::clone(user);
+        object.status = Some(status.clone());
+        self.put(Kind::User, &object);
+        statuses.users.insert(name, status);
+    }
+
+    fn acl(&self, acl: &Arc<MqttAcl>, statuses: &mut Statuses) {
+        let name = acl.name_any();
+        let before = statuses.acls.get(&name);
+        let Some(status) = self.report.acl(acl, before).or_else(|| before.cloned()) else { return };
+        let mut object = MqttAcl::clone(acl);
+        object.status = Some(status.clone());
+        self.put(Kind::Acl, &object);
+        statuses.acls.insert(name, status);
+    }
+
+    fn put<T: kube::Resource + serde::Serialize>(&self, kind: Kind, object: &T) {
+        let metadata = object.meta();
+        let identity = Identity {
+            kind,
+            namespace: metadata.namespace.clone().unwrap_or_default(),
+            name: metadata.name.clone().unwrap_or_default(),
+        };
+        if let Err(error) = self.store.write(&identity, object) {
+            tracing::error!(%error, object = %identity, "cannot write the object's status");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Read access to the state directory for `mqtt-operator ctl`. IO.
+
+use std::path::{Path, PathBuf};
+
+use operator_core::user::SecretData;
+use serde_json::Value;
+
+use super::super::cluster::record::ClusterRecord;
+use super::super::manifest::scoped;
+use super::super::state::StateDir;
+use super::super::store::{Store, entries};
+
+/// The state directory of a running or stopped operator.
+#[derive(Debug, Clone)]
+pub(crate) struct StateReader(pub(super) StateDir);
+
+impl StateReader {
+    pub(crate) fn open(path: &Path) -> anyhow::Result<Self> {
+        let state = StateDir::new(path)?;
+        anyhow::ensure!(state.path("lock").exists(), "{}", state.nothing_runs());
+        Ok(Self(state))
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.0.path("")
+    }
+
+    /// Returns an error message if the operator is not running.
+    pub(crate) fn stopped(&self) -> Option<String> {
+        (!self.0.is_running()).then(|| self.0.nothing_runs())
+    }
+
+    /// The errors of rejected manifests.
+    pub(crate) fn refusals(&self) -> Vec<String> {
+        self.0.refusals()
+    }
+
+    /// The objects of a kind, in one namespace or in all.
+    pub(crate) fn objects(&self, namespace: Option<&str>, plural: &str) -> Vec<Value> {
+        let mut folders = entries(&self.0.path("objects"));
+        folders.retain(|folder| namespace.is_none_or(|namespace| folder.ends_with(namespace)));
+        let files = folders.iter().flat_map(|folder| entries(&folder.join(plural)));
+        files
+            .filter(|file| file.extension().is_some_and(|extension| extension == "json"))
+            .filter_map(|file| serde_json::from_slice(&std::fs::read(file).ok()?).ok())
+            .collect()
+    }
+
+    pub(crate) fn secret(&self, namespace: &str, name: &str) -> Option<SecretData> {
+        Store::new(&self.0).secret(namespace, name)
+    }
+
+    pub(crate) fn secrets(&self) -> Vec<SecretData> {
+        let names = Store::new(&self.0).secret_names();
+        names.iter().filter_map(|(namespace, name)| self.secret(namespace, name)).collect()
+    }
+
+    pub(crate) fn admin_port(&self, namespace: &str, cluster: &str, broker: &str) -> Option<u16> {
+        let record = ClusterRecord::open(&self.0, &scoped(namespace, cluster), 0).ok()?;
+        Some(record.ports.get(broker)?.admin)
+    }
+
+    pub(crate) fn configuration(&self, namespace: &str, cluster: &str, broker: &str) -> PathBuf {
+        self.0.path(format!("clusters/{}/{broker}.toml", scoped(namespace, cluster)))
+    }
+
+    pub(crate) fn log(&self, namespace: &str, broker: &str) -> PathBuf {
+        self.0.path(format!("logs/{}.log", scoped(namespace, broker)))
+    }
+}

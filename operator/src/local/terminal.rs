@@ -1,0 +1,45 @@
+//! Terminal output of `local up`: one line per step, with the elapsed time. IO: writes to standard
+//! output.
+
+use std::io::Write as _;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Writes lines; clones share the clock.
+#[derive(Debug, Clone)]
+pub(crate) struct Terminal {
+    started: Arc<Instant>,
+}
+
+impl Terminal {
+    /// Starts the elapsed-time clock.
+    pub(crate) fn new() -> Self {
+        Self { started: Arc::new(Instant::now()) }
+    }
+
+    /// `[  1.23s] subject: text`
+    pub(crate) fn step(&self, subject: &str, text: &str) {
+        let seconds = self.started.elapsed().as_secs_f64();
+        write_out(&format!("[{seconds:7.2}s] {subject}: {text}\n"));
+    }
+
+    /// Prints text without a prefix.
+    pub(crate) fn text(&self, text: &str) {
+        write_out(&format!("{text}\n"));
+    }
+}
+
+/// Prints to standard output, ignoring a closed pipe.
+pub(crate) fn write_out(text: &str) {
+    let mut out = std::io::stdout().lock();
+    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+}
+
+/// Formats a duration as `43 ms` or `2.1 s`.
+pub(crate) fn human(duration: std::time::Duration) -> String {
+    if duration.as_millis() < 1_000 {
+        format!("{} ms", duration.as_millis())
+    } else {
+        format!("{:.1} s", duration.as_secs_f64())
+    }
+}

@@ -1,0 +1,250 @@
+//! Issues or keeps a user's password or certificate, on both platforms. IO: random bytes. The
+//! platform stores the Secret.
+
+use std::time::Duration;
+
+use broker_revocation::{KeyId, List};
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use operator_api::user::CertificateReport;
+use operator_api::{MqttUser, measure};
+use operator_core::backup::IdentityImport;
+use operator_core::policy::{Problem, ProblemReason, UserCredential};
+use operator_core::user::credentials::{
+    certificates_since, stored_certificates_since, stored_password,
+};
+use operator_core::user::{PasswordRequest, SecretData, password_secret, x509_secret};
+use operator_pki::{
+    Authority, CertificateFacts, DeviceRequest, LeafRequest, ensure_leaf, ensure_requested_leaf,
+};
+
+use super::revocation::{is_revoked_key, note_earlier, without_revoked_key};
+use crate::cert_manager_user::pinned_key;
+use crate::error_chain::chain;
+use crate::random;
+
+/// The recheck interval for a Secret that needs manual repair, if no change is observed.
+pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(60);
+
+/// The inputs for issuing credentials.
+#[derive(Clone, Copy)]
+pub(crate) struct IssueRequest<'a> {
+    pub(crate) user: &'a MqttUser,
+    pub(crate) cluster_id: &'a str,
+    pub(crate) authority: &'a Authority,
+    /// Where its clients connect.
+    pub(crate) uri: &'a str,
+    /// The current data of the user's Secret.
+    pub(crate) existing: Option<&'a SecretData>,
+    /// The revoked certificates and keys.
+    pub(crate) revoked: &'a List,
+}
+
+/// The desired credentials.
+pub(crate) struct Issued {
+    /// The desired data of the user's Secret.
+    pub(crate) data: SecretData,
+    /// The credential that is sent to the brokers.
+    pub(crate) credential: UserCredential,
+    /// Its certificate, where it has one.
+    pub(crate) certificate: Option<CertificateReport>,
+    /// When to reconcile them again; `None` to wait for a change.
+    pub(crate) renew_at: Option<Timestamp>,
+    /// Why they do not match the spec yet.
+    pub(crate) problem: Option<Problem>,
+}
+
+/// A user's existing credentials, from its `stored` Secret or an archive, minus any revoked key.
+pub(crate) fn existing(
+    user: &MqttUser,
+    stored: Option<SecretData>,
+    handover: Option<&IdentityImport>,
+    revoked: &List,
+) -> Option<SecretData> {
+    let existing = match handover {
+        Some(handover) => handover.identities.secret_of(user, stored),
+        None => stored,
+    };
+    existing.map(|data| without_revoked_key(data, revoked))
+}
+
+/// The password or CSR in the referenced Secret `name`.
+pub(crate) fn given_entry(
+    user: &MqttUser,
+    name: &str,
+    data: &SecretData,
+) -> Result<Vec<u8>, Problem> {
+    let key = given_key(user);
+    data.get(key)
+        .cloned()
+        .ok_or_else(|| missing(format!("the Secret {name} has no key {key}: add it")))
+}
+
+impl IssueRequest<'_> {
+    /// A password, or a certificate of the cluster's own CA. `given` is from [`given_entry`].
+    pub(crate) fn issue(&self, given: Option<&[u8]>, now: Timestamp) -> Result<Issued, Problem> {
+        match self.user.spec.authentication.x509 {
+            Some(_) => issue_certificate(self, given, now),
+            None => issue_password(self, given),
+        }
+    }
+
+    /// The Secret's desired data after an attempt to issue. An existing certificate is kept if an
+    /// external dependency fails.
+    pub(crate) fn conclude(
+        &self,
+        made: Result<Issued, Problem>,
+        now: Timestamp,
+    ) -> Result<Issued, Problem> {
+        let x509 = self.user.spec.authentication.x509.as_ref();
+        let depends_on_others = x509
+            .is_some_and(|spec| spec.issuer_ref.is_some() || self.user.given_secret().is_some());
+        let mut issued = match (made, self.existing.filter(|_| depends_on_others)) {
+            (Err(problem), Some(existing)) => {
+                let again = now.checked_add(LOOK_AGAIN).unwrap_or(now);
+                unchanged(self, existing.clone(), Some(problem), again)
+            }
+            (made, _) => made?,
+        };
+        note_earlier(self.existing, &mut issued.data, now);
+        Ok(issued)
+    }
+}
+
+/// Returns the `chosen` password, the existing one, or a new one.
+fn issue_password(request: &IssueRequest<'_>, chosen: Option<&[u8]>) -> Result<Issued, Problem> {
+    let data = password_secret(&PasswordRequest {
+        user: request.user,
+        cluster_id: request.cluster_id,
+        uri: request.uri,
+        ca: &request.authority.root_bundle_pem(),
+        existing: request.existing,
+        chosen,
+        random: random::bytes(),
+    })?;
+    Ok(Issued { credential: stored(&data), data, certificate: None, renew_at: None, problem: None })
+}
+
+/// Returns a certificate from the cluster's CA: the existing one if it matches and is not due for
+/// renewal, otherwise a new one. `given` is the content of `csrSecretRef`.
+fn issue_certificate(
+    request: &IssueRequest<'_>,
+    given: Option<&[u8]>,
+    now: Timestamp,
+) -> Result<Issued, Problem> {
+    let IssueRequest { user, authority, uri, existing, .. } = *request;
+    let wanted = LeafRequest::client(&user.username(), lifetime_of(user));
+    let ensured = match given.map(|given| read_request(request, given)).transpose()? {
+        Some(device) => ensure_requested_leaf(existing, authority, &wanted, &device, now),
+        None => ensure_leaf(existing, authority, &wanted, now)
+            .map(|leaf| (leaf.value().secret_data(), leaf.into_value().facts)),
+    };
+    let (entries, facts) = ensured
+        .map_err(|error| missing(format!("the certificate can't be issued: {}", chain(&error))))?;
+    let since = certificates_since(existing, facts.not_before);
+    Ok(Issued {
+        renew_at: Some(facts.renew_at()),
+        data: x509_secret(user, uri, entries, since),
+        credential: UserCredential::certificate_since(since),
+        certificate: Some(report(&facts)),
+        problem: None,
+    })
+}
+
+/// The lifetime of a user's certificate.
+pub(crate) fn lifetime_of(user: &MqttUser) -> Duration {
+    let lifetime = user.spec.authentication.x509.as_ref().map(|spec| &spec.lifetime);
+    lifetime.and_then(|text| measure::duration(text)).unwrap_or(Duration::from_hours(2160))
+}
+
+/// The entry of a Secret that [`MqttUser::given_secret`] names.
+fn given_key(user: &MqttUser) -> &str {
+    let default = if user.spec.authentication.x509.is_some() { "tls.csr" } else { "password" };
+    user.given_secret().and_then(|given| given.key.as_deref()).unwrap_or(default)
+}
+
+/// Reads the content of `csrSecretRef`.
+pub(crate) fn read_request(of: &IssueRequest<'_>, given: &[u8]) -> Result<DeviceRequest, Problem> {
+    let user = of.user;
+    let read = DeviceRequest::read(given).and_then(|request| {
+        let key = request.public_key();
+        if of.revoked.has_key(KeyId::of(key))
+            || of.existing.is_some_and(|data| is_revoked_key(data, key))
+        {
+            return Err(
+                "a certificate for its key is revoked: store a request for a new key".to_owned()
+            );
+        }
+        Ok(request)
+    });
+    read.map_err(|why| {
+        let secret = user.given_secret().map_or("", |secret| &secret.name);
+        missing(format!("x509.csrSecretRef: {} of the Secret {secret}: {why}", given_key(user)))
+    })
+}
+
+/// Summarises a certificate for the status.
+pub(crate) fn report(facts: &CertificateFacts) -> CertificateReport {
+    CertificateReport {
+        serial_number: Some(facts.serial_number.clone()),
+        not_before: Some(Time(facts.not_before)),
+        not_after: Some(Time(facts.not_after)),
+    }
+}
+
+/// Keeps the credentials in `data`, but still updates the CA bundle and the URI.
+pub(crate) fn unchanged(
+    request: &IssueRequest<'_>,
+    mut data: SecretData,
+    problem: Option<Problem>,
+    look_again_at: Timestamp,
+) -> Issued {
+    data.insert("ca.crt".into(), request.authority.root_bundle_pem().into_bytes());
+    data.insert("uri".into(), request.uri.as_bytes().to_vec());
+    let facts = data.get("tls.crt").and_then(|pem| CertificateFacts::from_pem(pem).ok());
+    Issued {
+        credential: kept(request.user, None, Some(&data)),
+        certificate: facts.as_ref().map(report),
+        renew_at: Some(look_again_at),
+        data,
+        problem,
+    }
+}
+
+/// The credential that stays valid while a user's Secret cannot be updated: the one from `before`,
+/// or the one in the Secret.
+pub(crate) fn kept(
+    user: &MqttUser,
+    before: Option<UserCredential>,
+    existing: Option<&SecretData>,
+) -> UserCredential {
+    match (before, existing) {
+        (before, existing) if user.spec.authentication.x509.is_some() => match before {
+            Some(before @ (UserCredential::CertificateSince(_) | UserCredential::Pinned(..))) => {
+                before
+            }
+            _ => {
+                let own =
+                    UserCredential::certificate_since(existing.and_then(stored_certificates_since));
+                match existing.and_then(pinned_key) {
+                    Some(key) => UserCredential::Pinned(key, own.into()),
+                    None => own,
+                }
+            }
+        },
+        (Some(before @ UserCredential::Password(..)), _) => before,
+        (_, Some(existing)) => stored(existing),
+        (_, None) => UserCredential::Missing,
+    }
+}
+
+/// The existing password in a Secret.
+fn stored(data: &SecretData) -> UserCredential {
+    stored_password(data)
+        .map_or(UserCredential::Missing, |(hash, scram)| UserCredential::Password(hash, scram))
+}
+
+/// The problem for missing credentials.
+pub(crate) fn missing(message: String) -> Problem {
+    Problem { reason: ProblemReason::CredentialsMissing, message }
+}

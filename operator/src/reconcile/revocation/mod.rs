@@ -1,0 +1,47 @@
+//! The operator's certificate revocation logic, shared by both platforms.
+//!
+//! The brokers store the revocation list. The operator revokes the certificates of deleted users,
+//! syncs and saves the list, replaces remaining users' revoked certificates, and signs a CRL.
+
+mod crl;
+mod follower;
+mod saved_list;
+mod secret;
+
+use broker_admin_api::Reason;
+use broker_revocation::{Revocation, RevokeRequest};
+
+pub(crate) use crl::{CrlInput, CrlSchedule, Revocations};
+pub(crate) use follower::{Follower, caught_up};
+pub(crate) use saved_list::{MergeSchedule, Outcome};
+pub(crate) use secret::{certificates_in, certificates_of, is_listed, key_in, unlisted_key};
+pub(super) use secret::{is_revoked_key, note_earlier, without_revoked_key};
+
+use crate::broker_admin::{AdminError, BrokerAdmin, BrokerEndpoint};
+
+/// Certificates per request. A broker processes them on its acceptor thread.
+pub(crate) const BATCH: usize = 500;
+
+/// Adds entries to the revocation list. Does not wait for enforcement, and drops a request that is
+/// rejected permanently.
+///
+/// # Errors
+/// The broker is unreachable, or has no quorum. The call can be retried.
+pub(crate) async fn put_on_list(
+    admin: &dyn BrokerAdmin,
+    broker: &BrokerEndpoint,
+    certificates: &[Revocation],
+) -> Result<(), AdminError> {
+    for batch in certificates.chunks(BATCH) {
+        let request = RevokeRequest { certificates: batch.to_vec(), no_wait: true };
+        let Err(error) = admin.revoke(broker, &request).await else { continue };
+        if !matches!(error.reason(), Some(Reason::InvalidField | Reason::NotFound)) {
+            return Err(error);
+        }
+        tracing::error!(
+            error = error.chain(),
+            "cannot add some certificates to the revocation list"
+        );
+    }
+    Ok(())
+}
